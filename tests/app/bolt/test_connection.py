@@ -40,8 +40,9 @@ from tests.app.bolt.wire import (
     run,
     serving_bolt,
 )
-from tests.app.fake_database import TIMESTAMP, FakeDatabase
+from tests.app.fake_database import FakeDatabase
 from tests.app.gateway.test_access import ROLES_OF_KEYS, add_key
+from tests.app.sample_graph import TIMESTAMP
 from tests.waiting import idle
 
 OK, IGNORED = "SUCCESS", "IGNORED"

@@ -8,7 +8,7 @@ from kotoba_server.bolt.consistency import STALENESS_MS_MAX
 from kotoba_server.gateway.neo4j.bookmarks import bookmark_of
 from kotoba_server.gateway.transaction_options import CONSISTENCY_KEY
 from tests.app.bolt.wire import ALL, BEGIN, COMMIT, RESET, RUN, run, serving_bolt
-from tests.app.fake_database import TIMESTAMP
+from tests.app.sample_graph import TIMESTAMP
 
 CAUSAL = "read_your_writes"
 

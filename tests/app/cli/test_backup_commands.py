@@ -19,7 +19,7 @@ from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import open_store
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
-from tests.app.fake_database import BACKUP_JOB
+from tests.app.fake_cluster import BACKUP_JOB
 from tests.cluster_core.jobs.archive.examples import deleted, edge, shelve, updated, vertex
 
 BACKUPS = "http://127.0.0.1:8080/v1/backups"

@@ -11,7 +11,8 @@ from cluster_core.graph.model.blocks import encode_content
 from cluster_core.graph.model.car import archived_blocks
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.scan.plan import Blocks
-from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP, TIMESTAMP_TEXT
 
 BLOCKS = [encode_content({"n": n, "text": "x" * n}) for n in (1, 20, 300)]
 DIGESTS = [sha256(block).digest() for block in BLOCKS]

@@ -7,7 +7,8 @@ import pytest
 
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import create_app
-from tests.app.fake_database import FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import digest_of
 
 ALICE = cid_text(digest_of("alice"))
 OPERATIONS = "/v1/operations"

@@ -6,14 +6,8 @@ import pytest
 from cluster_core.graph.model.cid import cid_text
 from cluster_core.scan.plan import Blocks, Get, History, Neighbours
 from cluster_core.scan.results import VersionRow
-from tests.app.fake_database import (
-    TIMESTAMP,
-    TIMESTAMP_TEXT,
-    FakeDatabase,
-    digest_of,
-    edge,
-    vertex,
-)
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP, TIMESTAMP_TEXT, digest_of, edge, vertex
 
 ALICE = vertex("alice", age=30)
 KNOWS = edge("knows", "alice", "bob")

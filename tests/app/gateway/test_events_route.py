@@ -24,7 +24,8 @@ from cluster_core.graph.model.events import (
 from cluster_core.graph.model.records import VERTEX, first_record
 from kotoba_server.gateway.main import Gateway
 from tests.app.asgi import Socket, http_scope
-from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP, TIMESTAMP_TEXT
 
 FAILED = ClusterEvent(
     type=EventType.NODE_FAILED, node_id="node3", at="2026-11-24T06:00:00.000Z", id="e1"

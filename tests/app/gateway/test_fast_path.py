@@ -17,8 +17,9 @@ from kotoba_server.gateway.main import Gateway, create_app
 from kotoba_server.gateway.status_handlers import StatusHandlers
 from tests.app.asgi import http_scope, send_http
 from tests.app.conftest import SMALL
-from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
 from tests.app.openapi import openapi_document
+from tests.app.sample_graph import TIMESTAMP, TIMESTAMP_TEXT, digest_of
 from tests.waiting import idle
 
 CREATE = b'{"op": "create_node"}'

@@ -30,7 +30,8 @@ from cluster_core.graph.requests.operations import (
     UpdateNode,
 )
 from kotoba_server.gateway.main import create_app
-from tests.app.fake_database import TIMESTAMP_TEXT, FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP_TEXT, digest_of
 
 ALICE, BOB = digest_of("alice"), digest_of("bob")
 A, B = cid_text(ALICE), cid_text(BOB)

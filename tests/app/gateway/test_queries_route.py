@@ -45,14 +45,8 @@ from kotoba_server.gateway.rendering import responses as rendering
 from kotoba_server.gateway.rendering.responses import query_response
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST
 from tests.app.asgi import while_others_run
-from tests.app.fake_database import (
-    TIMESTAMP,
-    TIMESTAMP_TEXT,
-    FakeDatabase,
-    digest_of,
-    edge,
-    vertex,
-)
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP, TIMESTAMP_TEXT, digest_of, edge, vertex
 
 ALICE, BOB = digest_of("alice"), digest_of("bob")
 A, B = cid_text(ALICE), cid_text(BOB)

@@ -4,7 +4,8 @@ import httpx
 import pytest
 
 from cluster_core.graph.model.cid import cid_text
-from tests.app.fake_database import FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import digest_of
 
 ALICE = cid_text(digest_of("alice"))
 

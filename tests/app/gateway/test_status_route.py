@@ -12,7 +12,8 @@ from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.usage import ClusterUsage
 from kotoba_server.gateway.schemas.values import ResponseModel
 from tests.app.asgi import http_scope, send_http
-from tests.app.fake_database import FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import digest_of
 
 KEY = cid_text(digest_of("alice"))
 

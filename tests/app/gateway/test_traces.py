@@ -8,7 +8,8 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.main import create_app
-from tests.app.fake_database import FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import digest_of
 
 ALICE = cid_text(digest_of("alice"))
 TRACE, PARENT = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"

@@ -13,7 +13,8 @@ from cluster_core.graph.requests.operations import (
     CreateNode,
     UpdateNode,
 )
-from tests.app.fake_database import TIMESTAMP_TEXT, FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP_TEXT, digest_of
 
 TRANSACTIONS = "/v1/transactions"
 NODE: dict[str, Any] = {"op": "create_node"}

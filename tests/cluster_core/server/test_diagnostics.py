@@ -34,7 +34,7 @@ from cluster_core.server.diagnostics import (
 )
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.server import server_app
-from tests.app.fake_database import BACKUP_JOB, PIN
+from tests.app.fake_cluster import BACKUP_JOB, PIN
 
 GIB: Final = 1 << 30
 NODES: Final = ("node1", "node2", "node3")

@@ -12,8 +12,9 @@ from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.access.origin_checks import CACHED_MAX, OriginChecks
 from kotoba_server.gateway.main import Gateway
 from tests.app.asgi import http_scope, send_http
-from tests.app.fake_database import FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
 from tests.app.openapi import openapi_document
+from tests.app.sample_graph import digest_of
 
 EVIL = "http://evil.example"
 ROUTES = [

@@ -39,7 +39,8 @@ from kotoba_server.gateway.rendering.responses import batch_response
 from kotoba_server.gateway.schemas.operations import BatchCreateNode
 from kotoba_server.gateway.schemas.values import LIMITS
 from tests.app.asgi import while_others_run
-from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
+from tests.app.fake_database import FakeDatabase
+from tests.app.sample_graph import TIMESTAMP, TIMESTAMP_TEXT, digest_of
 
 BATCH = "/v1/operations/batch"
 NDJSON = {"content-type": "application/x-ndjson"}
