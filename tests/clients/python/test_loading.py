@@ -129,8 +129,17 @@ def test_a_row_with_two_edges_hides_no_row_without_an_end(db, label) -> None:
     db.load_edges([{"source": a, "target": b, "w": w} for w in (1, 2)], label)
     db.delete_node(gone)
     rows = [{"source": a, "target": b, "w": 8}, {"source": a, "target": gone, "w": 9}]
-    assert list(failures(db.load_edges, rows, label, upsert=True)) == [1]
-    assert [edge["w"] for edge in db.edges(a, label=label)].count(8) == 1
+    assert list(failures(db.load_edges, rows, label, upsert=True)) == [0, 1]
+    assert sorted(edge["w"] for edge in db.edges(a, label=label)) == [1, 2]
+
+
+def test_an_upsert_refuses_a_row_that_matches_parallel_edges(db, label) -> None:
+    a, b = (db.create_node().cid for _ in range(2))
+    db.load_edges([{"source": a, "target": b, "w": w} for w in (1, 2)], label)
+    rows = [{"source": a, "target": b, "w": 2, "x": 1}, {"source": b, "target": a, "w": 3, "x": 1}]
+    ((position, why),) = failures(db.load_edges, rows, label, upsert=True).items()
+    assert (position, "several parallel edges" in why) == (0, True)
+    assert db.load_edges(rows, label, upsert=True, key="w") == LoadResult(updated=2)
 
 
 def test_a_good_batch_is_one_statement(db, label, monkeypatch) -> None:
