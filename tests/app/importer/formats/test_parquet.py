@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from kotoba_client import Node, RowList
 from kotoba_server.importer.formats.arrow import tables as arrow_tables
 from tests.app.importer.formats.reading import graph, properties, read, refusal, tagged
 
@@ -180,3 +181,40 @@ def test_a_file_that_unpacks_to_something_huge_is_refused(saved, column, monkeyp
     monkeypatch.setattr(arrow_tables, "_ANY_RATIO_BYTES", 1 << 20)
     monkeypatch.setattr(arrow_tables, "_RATIO_MAX", 20)
     assert "times its size" in refusal(saved({"c": column()}))
+
+
+RESULT_COLUMNS = [
+    [tagged("datetime", "2020-01-01T00:00+01:00"), tagged("datetime", "2020-07-01T00:00+02:00")],
+    [tagged("datetime", "2020-01-01T00:00Z[UTC]")],
+    [tagged("datetime", "2020-01-01T00:00-03:00")],
+    [tagged("duration", "PT36H")],
+    [{"/": "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku"}],
+    [1, "1", 1.0, tagged("float", "NaN"), [tagged("duration", "P1M")]],
+]
+
+
+def write_with_pyarrow(result, path):
+    pq.write_table(result.to_arrow(), path)
+
+
+def write_with_polars(result, path):
+    result.to_polars().write_parquet(path)
+
+
+def result_of(values):
+    fields = dict.fromkeys(("cid", "version", "created_at", "updated_at"), "")
+    return RowList(Node(labels=[], properties={"v": value}, **fields) for value in values)
+
+
+@pytest.mark.parametrize("write", [write_with_pyarrow, write_with_polars])
+@pytest.mark.parametrize("repeats", [1, 500], ids=["plain", "as a dictionary"])
+@pytest.mark.parametrize("values", RESULT_COLUMNS)
+def test_a_saved_result_of_the_client_imports_unchanged(tmp_path, write, repeats, values):
+    values = [value for value in values for _ in range(repeats)]
+    write(result_of(values), path := tmp_path / "result.parquet")
+    assert repr([row["v"] for row in properties(path)]) == repr(values)
+
+
+def test_a_declared_type_applies_to_the_text_of_a_saved_result(tmp_path):
+    write_with_pyarrow(result_of([tagged("duration", "PT36H")]), path := tmp_path / "r.parquet")
+    assert properties(path, columns=["v=v:string"])[0]["v"] == "PT36H"

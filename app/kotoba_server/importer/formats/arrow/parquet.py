@@ -15,7 +15,7 @@ from kotoba_server.importer.formats.arrow.tables import (
     table_of,
     translated_errors,
 )
-from kotoba_server.importer.formats.arrow.values import expanded_bytes
+from kotoba_server.importer.formats.arrow.values import expanded_bytes, is_exact_text
 from kotoba_server.importer.formats.typed_cells import require_no_gzip
 from kotoba_server.importer.model.content import Table
 from kotoba_server.importer.model.sources import Source
@@ -50,7 +50,7 @@ def read(source: Source, raw: Stream) -> Table:
         )
         batch_rows = _BATCH_BYTES * metadata.num_rows // max(content_bytes, 1)
         batches = _batches(source, file, min(max(batch_rows, 1), BATCH_ROWS))
-        return table_of(source, file.schema_arrow, batches, lambda: metadata.num_rows)
+        return table_of(source, _schema_of(file), batches, lambda: metadata.num_rows)
 
 
 def row_count(path: Path) -> int:
@@ -60,6 +60,15 @@ def row_count(path: Path) -> int:
             return int(pq.read_metadata(raw).num_rows)
     except pa.ArrowException, OSError, UnicodeDecodeError:
         return 0
+
+
+def _schema_of(file: Any) -> Any:
+    """Restore the client's extension type, which a column loses if it is read as a dictionary."""
+    schema = file.schema_arrow
+    for place, declared in enumerate(file.metadata.schema.to_arrow_schema()):
+        if is_exact_text(declared.type) and pa.types.is_dictionary(schema.field(place).type):
+            schema = schema.set(place, declared.with_type(pa.dictionary(pa.int32(), declared.type)))
+    return schema
 
 
 def _without_fixed_sizes(metadata: Any) -> Any:

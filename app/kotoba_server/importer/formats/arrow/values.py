@@ -10,6 +10,7 @@ from itertools import islice
 from math import isnan
 from typing import Any, Final, TypeAlias
 
+import orjson
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -17,9 +18,11 @@ from cluster_core.graph.model.temporal import Date, Duration, LocalDateTime, Loc
 from cluster_core.graph.model.temporal.types import DAY_NS
 from cluster_core.graph.model.temporal.zones import zone_from_text
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
+from kotoba_client.foreign_types import VENDOR, fixed_offset, from_opaque
+from kotoba_client.values import to_json
 from kotoba_server.importer.model.columns import BadValue
 
-__all__ = ["Converter", "converter", "expanded_bytes"]
+__all__ = ["Converter", "converter", "expanded_bytes", "is_exact_text"]
 
 Converter: TypeAlias = Callable[[Any], list[Any]]
 """Converts an array. An unusable cell becomes an instance of :class:`BadValue`."""
@@ -47,6 +50,8 @@ def converter(kind: Any, *, is_declared: bool, in_list: bool = False) -> Convert
         return _lists(converter(kind.value_type, is_declared=is_declared, in_list=True))
     if isinstance(kind, pa.UuidType):
         return _each(str)
+    if is_exact_text(kind):
+        return _texts if is_declared and kind.type_name != "json" else _exact(kind.type_name)
     if isinstance(kind, pa.JsonType | pa.Bool8Type) or kind in _TEXTS:
         return _texts
     if kind in _BINARIES or pa.types.is_fixed_size_binary(kind):
@@ -60,6 +65,11 @@ def converter(kind: Any, *, is_declared: bool, in_list: bool = False) -> Convert
     if pa.types.is_temporal(kind):
         return _temporals(kind)
     raise BadValue(f"a {'list' if in_list else 'property'} cannot hold {str(kind)[:80]}")
+
+
+def is_exact_text(kind: Any) -> bool:
+    """Test for the type in which the client's ``to_arrow`` keeps values that Arrow would change."""
+    return isinstance(kind, pa.OpaqueType) and kind.vendor_name == VENDOR
 
 
 def expanded_bytes(array: Any) -> int:
@@ -105,6 +115,10 @@ def _texts(array: Any) -> list[Any]:
         return _as_they_are(array)
     except UnicodeDecodeError:
         return [_tried(lambda scalar: scalar.as_py(), scalar) for scalar in array]
+
+
+def _exact(type_name: str) -> Converter:
+    return _each(lambda text: orjson.loads(to_json(from_opaque(type_name, text))))
 
 
 def _floats(array: Any) -> list[Any]:
@@ -182,7 +196,7 @@ def _constructor(kind: Any) -> Callable[[int], Any]:
     if not kind.tz:
         return lambda nanos: LocalDateTime(*divmod(nanos, DAY_NS))
     try:
-        zone = 0 if kind.tz == "UTC" else zone_from_text(kind.tz)
+        zone = zone_from_text(fixed_offset(kind.tz) or kind.tz)
     except ValueError as error:
         raise BadValue(str(error)) from None
     return lambda nanos: zoned(nanos, zone)
