@@ -84,7 +84,6 @@ class Table(Convertible, msgspec.Struct, frozen=True, kw_only=True):
             rows=self.rows,
             row_count=len(self.rows),
             notation=notation,
-            truncated=False,
             counters={name: n for name, n in asdict(self.statistics).items() if name not in _COSTS},
         )
 
