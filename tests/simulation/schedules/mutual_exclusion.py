@@ -8,11 +8,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from cluster_core.coordinator.statements.execution.isolation import statement_claims
-from cluster_core.coordinator.statements.execution.locking import (
-    claim_builder,
-    reservation_policy,
-    write_locks,
-)
+from cluster_core.coordinator.statements.execution.locking import claim_builder, reservation_policy
 from cluster_core.coordinator.statements.execution.locking.write_locks import WriteLocks
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.txn.claims.claimant import IDLE_S
@@ -134,7 +130,6 @@ def locking_labels(beyond):
     with (
         patch.object(claim_builder, "LOCKED_MAX", beyond),
         patch.object(statement_claims, "LOCKED_MAX", beyond),
-        patch.object(write_locks, "LOCKED_MAX", beyond),
         patch.object(reservation_policy, "CHANGES_MAX", beyond),
     ):
         yield

@@ -12,6 +12,7 @@ from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.txn.claims.claimant import IDLE_S
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.schedules.lock_waits import LOCK, YIELD, move_leader_of, outcome_of, waiting
+from tests.simulation.schedules.mutual_exclusion import locking_labels
 from tests.simulation.schedules.open_transactions import READ, Session, prepared
 from tests.simulation.schedules.precision_locks import (
     deadlock_with_a_reservation,
@@ -217,6 +218,31 @@ def test_a_json_write_outlasts_the_reservation_of_an_idle_client():
         await inserted
 
     play(1, scenario)
+
+
+def test_the_reservation_of_an_idle_load_lapses_however_much_it_has_created():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        await Session(node).run("MATCH (u:User) CREATE (u)-[:HAS]->(:Profile {name: u.name})")
+        inserted = await waiting(execute(other, CreateNode(("User",), {"name": "u"})), 2)
+        await inserted
+
+    with locking_labels(beyond=100):
+        play(1, scenario)
+
+
+def test_an_idle_load_keeps_the_reservation_that_stands_for_the_locks_of_merge():
+    async def scenario(world):
+        node, other, _ = await with_users(world)
+        await cypher(node, "CREATE CONSTRAINT FOR (t:Tag) REQUIRE t.id IS UNIQUE")
+        load = Session(node)
+        await load.run("UNWIND range(1, 20) AS id MERGE (:Tag {id: id})")
+        merged = await waiting(cypher(other, "MERGE (:Tag {id: 7})"), IDLE_S + 2)
+        await load.commit()
+        await merged
+
+    with locking_labels(beyond=10):
+        play(1, scenario)
 
 
 def test_an_idle_job_keeps_its_locks_but_not_its_reservation():

@@ -68,6 +68,17 @@ class ClaimBuilder:
         self._covered = {False: (0, 0), True: (0, 0)}
         """The numbers of changed and of locked elements so far, without and with a reservation."""
 
+    @property
+    def has_unlisted_locks(self) -> bool:
+        """True if there are too many changes to lock by key, and a reservation must do that.
+
+        A new element needs a lock only if the transaction has looked for it.
+        """
+        changes, tracker = self.store.changes, self._tracker
+        return len(changes.touched) + len(changes.locked) > LOCKED_MAX and bool(
+            changes.superseded or changes.locked or tracker.has_missed_key or tracker.has_lists
+        )
+
     async def build(self, extent: Extent, *, is_early_reservation: bool = False) -> Claim:
         """A large early reservation omits the adjacency lists that it writes, five keys for each
         relationship. The commit is still checked against the reservations of others.

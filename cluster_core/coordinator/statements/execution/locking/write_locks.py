@@ -42,11 +42,7 @@ from cluster_core.common.types import GroupId, Timestamp, group_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.locking import reservation_policy as policy
-from cluster_core.coordinator.statements.execution.locking.claim_builder import (
-    LOCKED_MAX,
-    ClaimBuilder,
-    Extent,
-)
+from cluster_core.coordinator.statements.execution.locking.claim_builder import ClaimBuilder, Extent
 from cluster_core.coordinator.statements.execution.locking.commit_locks import (
     ReadSets,
     listing_locks,
@@ -256,7 +252,7 @@ class WriteLocks:
                 reservations=len(self._context.claimants.reserving),
             )
             store.changes.has_read_locks = False
-            if facts.has_read_locks or facts.changed + facts.locked > LOCKED_MAX:
+            if facts.has_read_locks or self._builder_of(store).has_unlisted_locks:
                 self._rely_on_reservation()
             is_current = await self._lock_and_reserve(store, deadline, facts, replayed)
             if not self._is_optimistic:
