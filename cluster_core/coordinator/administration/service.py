@@ -1,4 +1,4 @@
-"""The entry point of administration commands; implements ``common.deployment.Administration``."""
+"""The entry point of administration commands; implements ``reports.deployment.Administration``."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

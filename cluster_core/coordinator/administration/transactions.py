@@ -51,7 +51,7 @@ class _Attempt:
 
 
 class StagedAdministration:
-    """Implements ``common.deployment.AdministrationTransaction``."""
+    """Implements ``reports.deployment.AdministrationTransaction``."""
 
     def __init__(self, live: Catalog) -> None:
         self._live = live

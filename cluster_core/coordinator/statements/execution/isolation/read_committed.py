@@ -13,8 +13,9 @@ Locks are only in memory, and safety must not rest on them. The commit therefore
    is validated from its own. From the last snapshot on, it is in the commit's read set.
 3. **Locks.** A lock may protect other data: a client locks a list, reads its tail, and appends. So
    each partition checks as it prepares that the locks have been held throughout
-   (``txn/claims/write_check.py``). If one was lost, all reads since the first lock are validated
-   instead, each from its own snapshot. The transaction then fails only if the loss has mattered.
+   (``txn/claims/write_check.py``). Under ``hold``, a lost lock fails the commit. Under ``yield``,
+   all reads since the first lock are validated instead, each from its own snapshot, so the
+   transaction fails only if the loss has mattered.
 """
 
 import asyncio
