@@ -86,8 +86,8 @@ class ImportOptions:
         bool | None,
         Option(
             "--infer-types/--no-infer-types",
-            help="Find booleans and dates as well as numbers in untyped CSV columns, or keep them "
-            "all as text. Default: numbers, under a plain header.",
+            help="Also find dates, yes and no in untyped CSV columns, or keep them all as text. "
+            "Default: numbers, true and false, under a plain header.",
         ),
     ] = None
     encoding: Annotated[

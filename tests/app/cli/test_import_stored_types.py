@@ -2,6 +2,7 @@
 
 import pytest
 
+from kotoba_server.importer.planning.surveys import NUMERIC, Survey
 from kotoba_server.importer.resume import settled_types
 from tests.app.cli.import_sessions import FILES, interrupted, write
 
@@ -156,3 +157,20 @@ def test_a_mapping_without_a_type_keeps_escaped_text(s):
     assert s.load(f"{FILES} --map id=id:ID --map note=remark --map age=age:int") == 0
     assert s.rows("MATCH (n) RETURN n.id, n.remark, n.age") == [("1", "=2", 30), ("2", "-3", 40)]
     assert s.edges() == [("1", "KNOWS", "2")]
+
+
+def test_booleans_follow_the_type_that_is_stored(s):
+    s.db.cypher("CREATE (:Person {text: 'true', flag: true})")
+    write(ages="id,text,flag,fresh\n1,true,false,TRUE\n2,false,unknown,false\n")
+    assert s.load(PLAIN) == 0
+    found = s.rows("MATCH (n:Person) WHERE n.id > 0 RETURN n.id, n.text, n.flag, n.fresh")
+    assert repr(found) == repr([(1, "true", False, True), (2, "false", "unknown", False)])
+
+
+def test_an_import_that_began_with_booleans_as_text_keeps_them(s, monkeypatch):
+    write(ages="id,active\n1,true\n2,false\n")
+    with monkeypatch.context() as patch:
+        patch.setattr(Survey, "is_open", property(lambda survey: survey.kinds <= NUMERIC))
+        assert interrupted(s, PLAIN, patch, after=0) == 1
+    assert s.load(PLAIN) == 0
+    assert s.rows("MATCH (n:Person) RETURN n.id, n.active") == [(1, "true"), (2, "false")]

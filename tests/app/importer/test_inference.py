@@ -76,16 +76,47 @@ def test_inferred_ids_still_match_edge_ends(tmp_path):
     assert (node.properties, node.key) == ({"id": 1}, edge.source)
 
 
-def test_only_numbers_are_inferred_by_default(tmp_path):
+def test_only_numbers_and_booleans_are_inferred_by_default(tmp_path):
     files = {"a.csv": "id,born,size,zip,day,ok\n1,1985,2.5,01234,01/02/2024,true\n"}
     ((source, (row,)),) = planned(tmp_path, files, ["a.csv"])
-    assert list(row.properties.values()) == [1, 1985, 2.5, "01234", "01/02/2024", "true"]
+    assert list(row.properties.values()) == [1, 1985, 2.5, "01234", "01/02/2024", True]
     assert source.hints == (
-        "day, ok stayed text; --infer-types finds numbers, booleans and dates",
+        "day stayed text; --infer-types finds numbers, booleans and dates",
         "zip stayed text because of '01234' in line 2",
     )
     ((source, (row,)),) = planned(tmp_path, files, ["a.csv"], infer_types=False)
     assert (row.properties["born"], source.hints) == ("1985", ())
+
+
+@pytest.mark.parametrize(
+    ("cells", "expected"),
+    [
+        (["TRUE", "false", "True", "", "NA"], [True, False, True, None, None]),
+        (["yes", "no"], None),
+        (["true", "no"], None),
+        (["true", "1"], None),
+        (["true"] * 7_000 + ["yes"], None),
+    ],
+)
+def test_only_true_and_false_are_booleans_by_default(tmp_path, cells, expected):
+    assert repr(values(tmp_path, cells)) == repr(expected or cells)
+    assert values(tmp_path, cells[:2], infer_types=False) == cells[:2]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("v\ntrue", "v\nFALSE", [True, False]),
+        ("v\ntrue", "v\nmaybe", ["true", "maybe"]),
+        ("v\ntrue", "v\n1", ["true", "1"]),
+        ("v:string\ntrue", "v\nfalse", ["true", "false"]),
+        ("v,n:int\ntrue,1", "v\nfalse", ["true", "false"]),
+        ("v:bool\ntrue", "v\nfalse\nyes\nmaybe", [True, False, True, "maybe"]),
+    ],
+)
+def test_the_booleans_of_a_label_are_judged_together(tmp_path, first, second, expected):
+    rows = rows_of(tmp_path, {"a.csv": first, "b.csv": second}, ["P=a.csv", "P=b.csv"])
+    assert repr([row.properties["v"] for row in rows]) == repr(expected)
 
 
 @pytest.mark.parametrize("header", [":ID,n", "a:string,n", "~id,n"])

@@ -42,6 +42,7 @@ from kotoba_server.importer.model.notations import (
 )
 
 __all__ = [
+    "BOOL_OR_TEXT",
     "EMPTY_STRING",
     "NUMBER_OR_TEXT",
     "PANDAS_INDEX",
@@ -49,6 +50,7 @@ __all__ = [
     "BadValue",
     "Column",
     "Role",
+    "bool_or_text",
     "name_in",
     "number_or_text",
     "parse_column",
@@ -64,6 +66,8 @@ PANDAS_INDEX: Final = re.compile(r"__index_level_(\d+)__")
 
 NUMBER_OR_TEXT: Final = "number or text"
 """The type of a column that also has text, for a property that holds numbers elsewhere."""
+BOOL_OR_TEXT: Final = "boolean or text"
+"""The same for a property that holds booleans elsewhere."""
 
 _ROLES: Final[dict[str, Role]] = {
     "ID": "id",
@@ -268,6 +272,12 @@ def number_or_text(text: str, notation: Notation = _UNKNOWN_NOTATION) -> int | f
     return text if number is None or is_doubtful else number
 
 
+def bool_or_text(text: str) -> bool | str:
+    """Convert a text if it is clearly a boolean."""
+    word = text.strip().lower()
+    return BOOLEANS[word] if word in ("true", "false", "yes", "no") else text
+
+
 def _bool(text: str) -> bool:
     known = BOOLEANS.get(text.lower())
     if known is None:
@@ -431,6 +441,8 @@ def _scalar(column: Column, field: Any) -> Any:
         return json_text(field) if kind == "string" and is_nested(field) else field
     if kind == NUMBER_OR_TEXT:
         return number_or_text(field, column.notation)
+    if kind == BOOL_OR_TEXT:
+        return bool_or_text(field)
     if kind not in _TRIMMED:
         return _CONVERSIONS[kind](field)
     text = field.strip()
@@ -444,5 +456,5 @@ def _scalar(column: Column, field: Any) -> Any:
 def _is_null(column: Column, text: str) -> bool:
     if text in column.notation.nulls:
         return True
-    is_quantity = column.kind == NUMBER_OR_TEXT and column.role == "property"
-    return (is_quantity or column.kind in _NULLABLE) and text.strip() in NULL_MARKERS
+    is_mixed = column.kind in (NUMBER_OR_TEXT, BOOL_OR_TEXT) and column.role == "property"
+    return (is_mixed or column.kind in _NULLABLE) and text.strip() in NULL_MARKERS

@@ -1,7 +1,8 @@
 """Type inference: chooses the type and the notation of each column from its survey.
 
-By default, an untyped column under a plain header becomes numbers if all its values are. A doubt
-keeps it as text, with a hint. ``--infer-types`` also finds booleans and dates, under any header.
+By default, an untyped column under a plain header becomes numbers if all its values are, and
+booleans if all are true or false. A doubt keeps it as text, with a hint. ``--infer-types`` also
+finds dates, yes and no, under any header.
 
 The files that share a label are judged together, so that a property gets one type.
 """
@@ -50,6 +51,7 @@ _DECLARED: Final[dict[str | None, Precedent]] = {
     "escaped": "string",
     "int": "int",
     "float": "float",
+    "bool": "bool",
 }
 _HINT_ROWS: Final = 200
 _UNIT_SIGNS: Final = "$€£¥% "
@@ -155,7 +157,7 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
     in_file = _proven(part.file.surveys, family)
     proven = survey.proven or in_file or _proven((one.survey for one in siblings), family)
     doubts_commas = "." in in_file or _may_have_lists(part)
-    if survey.infers and survey.only_numbers and "," in survey.proven and doubts_commas:
+    if survey.infers and survey.is_cautious and "," in survey.proven and doubts_commas:
         part.keep_text(f"{survey.separated!r} may be a list; {_converting(part, kind)}")
         return
     if survey.unclear is not None:
@@ -168,7 +170,7 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
             elif not proven and not survey.infers and kind == "int" and "." not in text:
                 proven = {"."}  # only thousands give an integer
         if len(proven) != 1:
-            if survey.infers and (survey.only_numbers or (kind in NUMERIC and "." in text)):
+            if survey.infers and (survey.is_cautious or (kind in NUMERIC and "." in text)):
                 part.keep_text(_why(kind, text))
                 return
             raise BadSource(f"{source.path}: line {line}, column {column.name}: {_why(kind, text)}")

@@ -7,7 +7,13 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final, Literal
 
-from kotoba_server.importer.model.columns import NUMBER_OR_TEXT, Column, number_or_text
+from kotoba_server.importer.model.columns import (
+    BOOL_OR_TEXT,
+    NUMBER_OR_TEXT,
+    Column,
+    bool_or_text,
+    number_or_text,
+)
 from kotoba_server.importer.model.sources import Source
 from kotoba_server.importer.planning.codes import is_quantity
 from kotoba_server.importer.planning.samples import cells_of
@@ -15,17 +21,21 @@ from kotoba_server.importer.planning.surveys import NUMERIC
 
 __all__ = ["Precedent", "following", "has_long_ints", "precedent_in"]
 
-Precedent = Literal["string", "int", "float"]
+Precedent = Literal["string", "int", "float", "bool"]
 
 _EXACT_DIGITS: Final = 15
 
 
 def precedent_in(values: Iterable[Any]) -> Precedent | None:
-    """Judge the values of a property. Words amid numbers do not make it a property of text."""
-    texts, numbers = list[str](), list[float]()
+    """Judge the values of a property. Words amid numbers or booleans do not make it text."""
+    texts, numbers, booleans = list[str](), list[float](), 0
     for value in values:
+        booleans += type(value) is bool
         if type(value) in (str, int, float) and value != "":
             (texts if type(value) is str else numbers).append(value)
+    if booleans > len(numbers):
+        spelled = sum(type(bool_or_text(text)) is bool for text in texts)
+        return "string" if booleans < spelled else "bool"
     if len(numbers) < sum(type(number_or_text(text)) is not str for text in texts) or not numbers:
         return "string" if texts else None
     return "float" if float in map(type, numbers) else "int"
@@ -39,6 +49,8 @@ def following(source: Source, key: str, precedent: Precedent | None) -> Column:
     if precedent in NUMERIC and column.kind is None:
         notation = column.notation._replace(keeps_zeros=not is_quantity(column))
         return replace(column, kind=NUMBER_OR_TEXT, notation=notation)
+    if precedent == "bool" and column.kind is None:
+        return replace(column, kind=BOOL_OR_TEXT)
     if precedent == "float" and column.kind == "int" and not has_long_ints(source, key):
         return replace(column, kind="float")
     return column

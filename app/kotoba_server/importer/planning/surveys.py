@@ -44,8 +44,8 @@ class Survey:
     sampled: Field
     column: Column
     infers: bool
-    only_numbers: bool = False
-    """If true, booleans and dates stay text."""
+    is_cautious: bool = False
+    """If true, dates, yes and no stay text, and so does a number in doubt."""
     kinds: set[str] = field(default_factory=set)
     """The types of the values; "text" ends the survey of an untyped column."""
     proven: set[str] = field(default_factory=set)
@@ -65,7 +65,9 @@ class Survey:
 
     @property
     def is_open(self) -> bool:
-        return self.kinds <= NUMERIC if self.only_numbers else "text" not in self.kinds
+        if self.is_cautious:
+            return self.kinds <= NUMERIC or self.kinds == {"bool"}
+        return "text" not in self.kinds
 
     @property
     def kind(self) -> str | None:
@@ -82,8 +84,8 @@ class Survey:
             return "int" if is_padded else None if self.has_long_ints else "float"
         if self.kinds == {"date", "localdatetime"}:
             return "localdatetime"
-        if self.kinds and self.kinds <= {"bool", "no"}:  # NO alone may be a country
-            return "bool" if "bool" in self.kinds else None
+        if self.kinds and self.kinds <= {"bool", "yes", "no"}:
+            return None if self.kinds == {"no"} else "bool"  # NO alone may be a country
         return next(iter(self.kinds)) if len(self.kinds) == 1 and "text" not in self.kinds else None
 
     def add(self, cells: Sequence[Any], lines: Sequence[int], list_delimiter: str) -> None:
@@ -105,7 +107,7 @@ class Survey:
 
     def _is_gap(self, text: str) -> bool:
         """An ID such as NA is a name, and by default stays in its property."""
-        is_name = self.infers and self.only_numbers and self.column.role == "id" and bool(text)
+        is_name = self.infers and self.is_cautious and self.column.role == "id" and bool(text)
         return text in NULL_MARKERS and not is_name
 
     def _add_plain_numbers(self, texts: dict[str, None]) -> bool:
@@ -141,7 +143,7 @@ class Survey:
 
     def _kind_of(self, text: str, readings: dict[str, str]) -> str:
         if not readings:
-            known = {"true": "bool", "false": "bool", "yes": "bool", "no": "no"}
+            known = {"true": "bool", "false": "bool", "yes": "yes", "no": "no"}
             return known.get(text.lower(), "text")
         notation, standard = next(iter(readings.items()))
         if notation in ("dmy", "mdy"):
@@ -184,8 +186,8 @@ def surveys_of(source: Source, sample: Sample) -> list[Survey]:
         if column.name is None or column.role not in ("property", "id"):
             continue
         if column.kind in NUMERIC | DATED or (column.kind is None and infers):
-            only_numbers = not source.options.infer_types
-            surveys.append(Survey(one, column, column.kind is None, only_numbers))
+            is_cautious = not source.options.infer_types
+            surveys.append(Survey(one, column, column.kind is None, is_cautious))
             surveys[-1].add(one.cells, sample.lines, source.list_delimiter)
     if any(map(_needs_all_rows, surveys)):
         _survey_all_rows(source, sample, surveys)

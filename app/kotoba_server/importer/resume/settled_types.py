@@ -9,6 +9,7 @@ and the ledger has no types
 The label has the property as text  The column stays text, except under ``--infer-types``.
 The label has it as numbers         Each value that is a number becomes one, also in an :ID column
                                     or a key of ``--update`` that states no type.
+The label has it as booleans        Each true, false, yes or no becomes one.
 ==================================  ==============================================================
 """
 
@@ -22,7 +23,7 @@ import orjson
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.ledger import Begun, Ledger
-from kotoba_server.importer.model.columns import NUMBER_OR_TEXT, Column
+from kotoba_server.importer.model.columns import BOOL_OR_TEXT, NUMBER_OR_TEXT, Column
 from kotoba_server.importer.model.headers import is_typed
 from kotoba_server.importer.model.sources import Kind, Source
 from kotoba_server.importer.planning.derived import (
@@ -41,6 +42,7 @@ from kotoba_server.importer.planning.samples import (
     sample_of,
     sampled_columns,
 )
+from kotoba_server.importer.planning.surveys import NUMERIC
 from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 __all__ = ["SettledTypes"]
@@ -146,8 +148,9 @@ class SettledTypes:
         chosen = orjson.loads(types)
         if source.options.infer_types is False and any(kind for kind, *_ in chosen.values()):
             raise CommandFailed(
-                f"{title_of(source)}: its import has stored numbers. Leave out --no-infer-types, "
-                "or add --update to merge the files into the graph, or --again for a second copy",
+                f"{title_of(source)}: its import has stored numbers or booleans. Leave out "
+                "--no-infer-types, or add --update to merge the files into the graph, or --again "
+                "for a second copy",
                 exit_code=2,
             )
         inferred = {}
@@ -195,7 +198,8 @@ class SettledTypes:
             self._note(
                 f"{title_of(planned)}: importing {', '.join(names)} as {kind}, because {why}"
             )
-        outdated = tuple(f"{name} stayed text" for name in changes.get(NUMBER_OR_TEXT, ()))
+        followed = (*changes[NUMBER_OR_TEXT], *changes[BOOL_OR_TEXT])
+        outdated = tuple(f"{name} stayed text" for name in followed)
         hints = tuple(hint for hint in settled.hints if not hint.startswith(outdated))
         return replace(settled, hints=hints)
 
@@ -213,7 +217,7 @@ class SettledTypes:
             if precedent is None:
                 precedent = (await self._precedents("nodes", labels[one], {"id"}))["id"]
             if precedent is not None:
-                one.has_numbers = precedent != "string"
+                one.has_numbers = precedent in NUMERIC
             else:
                 peers = [other for other in every if not labels[one].isdisjoint(labels[other])]
                 may_be = all(_may_have_numeric_ends(file_of(other)) for other in peers)
@@ -230,7 +234,7 @@ def _id_precedent(sources: Sequence[Source], labels: set[str]) -> Precedent | No
         if labels.isdisjoint(labels_of(source, sample := sample_of(source))):
             continue
         if own := next((one for one in source.inferred.values() if one.name == "id"), None):
-            return "int" if own.kind else "string"
+            return "string" if own.kind in (None, "bool", BOOL_OR_TEXT) else "int"
         if declared := declared_precedents([(source, sample)]).get("id"):
             return declared
     return None
