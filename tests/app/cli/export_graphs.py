@@ -19,7 +19,7 @@ VALUES = [
     Temporal("date", "-0001-01-01"),
     Temporal("localtime", "12:00:00.000000001"),
     Temporal("time", "12:00+01:00"),
-    Temporal("localdatetime", "2020-01-02T03:04:05.5"),
+    Temporal("localdatetime", "2020-01-02T03:04:05.500"),
     Temporal("datetime", "2020-01-02T03:04Z"),
     Temporal("datetime", "2020-01-02T03:04+01:00[Europe/Berlin]"),
     Temporal("duration", "P1M2DT3S"),

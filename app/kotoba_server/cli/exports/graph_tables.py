@@ -11,7 +11,17 @@ from typing import Any, BinaryIO, ClassVar, Final
 from cluster_core.common.spreadsheets import is_formula
 from kotoba_client.arrow import arrow_array
 from kotoba_client.values import value_from_json
-from kotoba_server.cli.exports.properties import JSON, json_header, json_text, kind_of, plain_text
+from kotoba_server.cli.exports.properties import (
+    JSON,
+    common_kind,
+    delimited_cell,
+    delimited_kind,
+    is_plain_item,
+    json_header,
+    json_text,
+    kind_of,
+    plain_text,
+)
 from kotoba_server.cli.exports.table_batches import TableBatch
 from kotoba_server.cli.exports.targets import row_writer
 from kotoba_server.command_errors import CommandFailed
@@ -21,10 +31,6 @@ __all__ = ["DelimitedTable", "ParquetTable"]
 
 COLUMNS_MAX: Final = 10_000
 _LEADING: Final = {"nodes": (":ID", ":LABEL"), "edges": (":START_ID", ":END_ID", ":TYPE")}
-_LIST_DELIMITER: Final = ";"
-_PLAIN_NAME: Final = re.compile(r"\w([\w .()/%#-]*[\w.)%#])?")
-_NULL_LIKE: Final = re.compile(r"(?i)\s*(n/?a|#n/a|null|none|nan|\\n)\s*")
-"""Text that readers take for a missing value."""
 
 
 class _Table:
@@ -59,13 +65,7 @@ class _Table:
         raise NotImplementedError
 
     def _columns(self) -> dict[str, str]:
-        return {name: _common_kind(name, self._kinds[name]) for name in sorted(self._kinds)}
-
-
-def _common_kind(name: str, kinds: set[str]) -> str:
-    if kinds == {"string", "escaped"}:
-        kinds = {"escaped"}
-    return next(iter(kinds)) if len(kinds) == 1 and _PLAIN_NAME.fullmatch(name) else JSON
+        return {name: common_kind(name, self._kinds[name]) for name in sorted(self._kinds)}
 
 
 def _header(name: str, kind: str, *, is_typed: bool) -> str:
@@ -82,17 +82,11 @@ class DelimitedTable(_Table):
     def observe(self, batch: TableBatch) -> None:
         super().observe(batch)
         for label in batch.distinct_labels():
-            if not _is_plain_item(label) or is_formula(label):
+            if not is_plain_item(label) or is_formula(label):
                 raise CommandFailed(f"CSV cannot hold the label {label!r}; export as NDJSON")
 
     def _kind_of(self, value: Any) -> str:
-        kind = kind_of(value)
-        if kind == "string":
-            return JSON if "\0" in value else "escaped" if _needs_escape(value) else kind
-        if kind == JSON or type(value) in (int, float, bool):
-            return kind
-        texts = list(map(plain_text, value if type(value) is list else [value]))
-        return kind if all(map(_is_plain_item, texts)) and not is_formula(texts[0]) else JSON
+        return delimited_kind(value)
 
     def write(self, stream: BinaryIO, batches: Iterable[TableBatch]) -> None:
         columns = self._columns()
@@ -103,27 +97,11 @@ class DelimitedTable(_Table):
             for *leading, properties in zip(
                 *batch.leading_columns(), batch.properties, strict=True
             ):
-                cells = [_cell(value or None, "") for value in leading]
-                cells += [_cell(properties.get(name), kind) for name, kind in columns.items()]
+                cells = [delimited_cell(value or None, "") for value in leading]
+                cells += [
+                    delimited_cell(properties.get(name), kind) for name, kind in columns.items()
+                ]
                 write_row(cells)
-
-
-def _needs_escape(text: str) -> bool:
-    return not text or text[0].isspace() or is_formula(text) or bool(_NULL_LIKE.fullmatch(text))
-
-
-def _is_plain_item(text: str) -> bool:
-    return text == text.strip() != "" and _LIST_DELIMITER not in text and "\0" not in text
-
-
-def _cell(value: Any, kind: str) -> str | None:
-    if value is None:
-        return None
-    if kind == JSON:
-        return json_text(value)
-    if kind == "escaped" and (value.startswith("'") or _needs_escape(value)):
-        return f"'{value}"
-    return _LIST_DELIMITER.join(map(plain_text, value if type(value) is list else [value]))
 
 
 class ParquetTable(_Table):

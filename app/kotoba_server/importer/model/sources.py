@@ -43,7 +43,7 @@ class ReadOptions:
     decimal: str | None = None
     date_format: str | None = None
     infer_types: bool | None = None
-    """None infers only numbers, and only under a plain header."""
+    """None infers only numbers, true and false, and only under a plain header."""
     id_type: str | None = None
 
     def given(self) -> dict[str, object]:

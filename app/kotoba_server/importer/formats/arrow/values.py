@@ -14,6 +14,7 @@ import orjson
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Date, Duration, LocalDateTime, LocalTime, zoned
 from cluster_core.graph.model.temporal.types import DAY_NS
 from cluster_core.graph.model.temporal.zones import zone_from_text
@@ -48,14 +49,12 @@ def converter(kind: Any, *, is_declared: bool, in_list: bool = False) -> Convert
         return _decoded(converter(kind.value_type, is_declared=is_declared, in_list=in_list))
     if isinstance(kind, _LISTS) and not pa.types.is_map(kind) and not in_list:
         return _lists(converter(kind.value_type, is_declared=is_declared, in_list=True))
-    if isinstance(kind, pa.UuidType):
-        return _each(str)
+    if convert := _value_converter(kind):
+        return _each(convert)
     if is_exact_text(kind):
         return _texts if is_declared and kind.type_name != "json" else _exact(kind.type_name)
     if isinstance(kind, pa.JsonType | pa.Bool8Type) or kind in _TEXTS:
         return _texts
-    if kind in _BINARIES or pa.types.is_fixed_size_binary(kind):
-        return _each(value_to_json)
     if pa.types.is_decimal(kind) or kind == pa.uint64():
         return _each(_digits if is_declared else _number(is_whole=getattr(kind, "scale", 0) <= 0))
     if pa.types.is_floating(kind):
@@ -65,6 +64,17 @@ def converter(kind: Any, *, is_declared: bool, in_list: bool = False) -> Convert
     if pa.types.is_temporal(kind):
         return _temporals(kind)
     raise BadValue(f"a {'list' if in_list else 'property'} cannot hold {str(kind)[:80]}")
+
+
+def _value_converter(kind: Any) -> Callable[[Any], Any] | None:
+    """Return the conversion of one UUID, byte array or point, or None for another type."""
+    if isinstance(kind, pa.UuidType):
+        return str
+    if kind in _BINARIES or pa.types.is_fixed_size_binary(kind):
+        return value_to_json
+    if pa.types.is_struct(kind) and kind.names == ["srid", "x", "y", "z"]:
+        return lambda fields: value_to_json(Point.from_map(fields))
+    return None
 
 
 def is_exact_text(kind: Any) -> bool:

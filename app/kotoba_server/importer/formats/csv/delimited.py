@@ -4,9 +4,11 @@ A block of lines is parsed at once if each is an ordinary row, and otherwise rec
 """
 
 import csv
+import io
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import chain, groupby
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from cluster_core.files.errors import Unreadable
@@ -21,7 +23,7 @@ from kotoba_server.importer.model.content import Batch, Cells, Table
 from kotoba_server.importer.model.rows import BadRow
 from kotoba_server.importer.model.sources import Source
 
-__all__ = ["holds_both", "read"]
+__all__ = ["has_plain_layout", "holds_both", "read"]
 
 _HEAD_LINES: Final = 1_000
 _HEAD_BYTES: Final = 256 << 10
@@ -32,10 +34,10 @@ def read(source: Source, raw: Stream) -> Table:
     lines = text.lines(raw)
     layout = _layout(source, lines)
     rows_until = partial(_cells_until, source, text, layout)
-    if source.options.skip_footer is None:
+    if source.options.skip_footer is None and not layout.is_verbatim:
         footer = footer_of(text, layout, rows_until, pads=source.options.pad_short_rows)
     else:
-        footer = Footer(text.line_count - source.options.skip_footer)
+        footer = Footer(text.line_count - (source.options.skip_footer or 0))
     doubts = (Batch([row], []) for row in footer.doubts)
     batches = chain(_Body(source, layout, lines).batches(footer.after_line), doubts)
     notes = [*text.notes, *layout.notes, *footer.notes]
@@ -52,6 +54,25 @@ def holds_both(source: Source, raw: Stream) -> bool:
         return apoc_csv.is_export(_layout(source, text.lines(raw)).header)
     except Unreadable:  # Reading reports it, for the kind that the user named.
         return False
+
+
+def has_plain_layout(head: str, header: Sequence[str], delimiter: str) -> bool:
+    """Test whether a default import finds just this header and rows in the start of a file."""
+    source = Source(
+        path=Path("head.csv"),
+        kind="nodes",
+        format="csv",
+        delimiter=delimiter,
+        detects_delimiter=True,
+    )
+    try:
+        layout = _layout(source, TextLines(io.StringIO(head, "\n")))
+    except Unreadable:
+        return False
+    has_only_rows = layout.lines_before == 1 and not (layout.skipped_count or layout.comment)
+    is_standard = (layout.dialect.delimiter, layout.dialect.quote) == (delimiter, '"')
+    is_unchanged = not (layout.trims or layout.dialect.backslash_escapes)
+    return layout.header == list(header) and has_only_rows and is_standard and is_unchanged
 
 
 def _layout(source: Source, lines: TextLines) -> Layout:
@@ -180,9 +201,11 @@ class _Body:
         why = record.why
         if not why and fields[0].strip() in self._unusual:
             names = [field.strip().removeprefix("\ufeff") for field in fields[: len(self._names)]]
-            if not filled(fields) or (names == self._names and len(names) > 1):
+            is_verbatim = self._layout.is_verbatim
+            is_blank = not filled(fields) and not (is_verbatim and record.text.startswith('""'))
+            if is_blank or (names == self._names and len(names) > 1):
                 return Batch([], [end])
-            if self._options.skip_footer != 0 and is_subtotal(fields):
+            if self._options.skip_footer != 0 and not is_verbatim and is_subtotal(fields):
                 why = "looks like a row of totals; --skip-footer 0 imports it"
         if len(fields) != self._width and not why:
             if self._layout.rejoins:

@@ -14,7 +14,7 @@ from kotoba_server.importer.model.content import Cells
 from kotoba_server.importer.model.notations import number_readings
 from kotoba_server.importer.model.rows import BadRow
 
-__all__ = ["TOTAL_LABELS", "Footer", "footer_of", "is_subtotal"]
+__all__ = ["TOTAL_LABELS", "Footer", "footer_of", "is_subtotal", "may_be_footer"]
 
 _WORDS: Final = (
     *("total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt", "gesamtergebnis"),
@@ -43,6 +43,15 @@ def is_subtotal(fields: Sequence[str]) -> bool:
     """Test whether a row amid others is a label such as Total, numbers and blanks."""
     label, numbers = _label_and_numbers(fields)
     return label in TOTAL_LABELS and bool(numbers) and filled(fields) < len(fields)
+
+
+def may_be_footer(fields: Sequence[str]) -> bool:
+    """Test whether :func:`footer_of` may object to a last row, whatever the rows above it."""
+    label, numbers = _label_and_numbers(fields)
+    first = fields[0].strip()
+    if filled(fields) == 1 and (_REMARK.fullmatch(first) or first in TOTAL_LABELS):
+        return True
+    return bool(numbers) and (label in TOTAL_LABELS or label == first == "")
 
 
 def _label_and_numbers(fields: Sequence[str]) -> tuple[str | None, dict[int, list[float]]]:

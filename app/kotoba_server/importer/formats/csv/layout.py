@@ -1,6 +1,7 @@
 """Layout detection for CSV: finds the dialect and the header in the first lines of a file.
 
-Each finding that departs from plain CSV yields a note, and an option overrides it.
+Each finding that departs from plain CSV yields a note, and an option overrides it. Nothing is
+guessed about a file that ``kotoba`` wrote, which has a column of the type ``escaped`` or ``json``.
 """
 
 import io
@@ -38,14 +39,16 @@ from kotoba_server.importer.formats.signatures import DOUBLE_COLONS
 from kotoba_server.importer.formats.text_files import TextLines
 from kotoba_server.importer.model.sources import Source
 
-__all__ = ["Layout", "layout_of"]
+__all__ = ["RECORDS_JUDGED", "Layout", "layout_of"]
 
 _DELIMITERS: Final = ",;\t|"
-_RECORDS: Final = 200
+RECORDS_JUDGED: Final = 200
 _SEP: Final = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
 _PERCENT_COMMENT: Final = re.compile(r"%(?: [^,;|\t]*)?\s*$")
 _SPACED_NAMES: Final = re.compile(r"(?i:id) |[a-z]\w*( +[a-z]\w*)+ *[\r\n]")
 """A header whose spaces separate columns, unlike those in ``Full Name``."""
+_OWN_FIELD: Final = r'(?:"(?:[^"]|"")*+"|[^\s",;|#][^",;\t|\r\n]*+)'
+_OWN_HEADER: Final = re.compile(rf"{_OWN_FIELD}(?:([,\t]){_OWN_FIELD}(?:\1{_OWN_FIELD})*+)?\r?\n?")
 _SINGLE_QUOTED: Final = re.compile(r"'[^']*'")
 
 
@@ -66,10 +69,14 @@ class Layout:
     rejoins: bool
     """If true, a comma and a space inside an overlong row are text."""
     notes: list[str]
+    is_verbatim: bool = False
+    """If true, no row is a total or a remark, and one that begins with ``""`` is not blank."""
 
 
 def layout_of(source: Source, head: Sequence[str]) -> Layout:
     """Detect the layout from ``head``, the first lines. Raises Unreadable."""
+    if head and (verbatim := _verbatim_layout(source, head[0])):
+        return verbatim
     options, notes = source.options, list[str]()
     skipped = options.skip_lines or 0
     hint = _SEP.fullmatch(head[skipped]) if head[skipped:] else None
@@ -128,6 +135,23 @@ def layout_of(source: Source, head: Sequence[str]) -> Layout:
     )
 
 
+def _verbatim_layout(source: Source, line: str) -> Layout | None:
+    """Return the layout of a file that ``kotoba`` wrote, unless an option describes another."""
+    options, found = source.options, _OWN_HEADER.fullmatch(line)
+    given = (options.quote, options.comment, options.skip_lines, options.trim, options.multiline)
+    if not found or any(
+        one is not None for one in (*given, options.backslash_escapes, source.header)
+    ):
+        return None
+    delimiter = (source.detects_delimiter and found[1]) or source.delimiter
+    keeps_empty = options.ignore_empty_strings is False
+    dialect = Dialect(delimiter, multiline=True, keeps_empty_strings=keeps_empty)
+    header = _records(line, dialect)[0].fields
+    if not any(name.endswith((":escaped", ":json")) for name in header):
+        return None
+    return Layout(dialect, header, 1, 0, {}, "", False, False, [], is_verbatim=True)
+
+
 def _shown(delimiter: str) -> str:
     return "tab" if delimiter == "\t" else repr(delimiter)
 
@@ -135,7 +159,7 @@ def _shown(delimiter: str) -> str:
 def _records(body: str, dialect: Dialect, before: int = 0, width: int = 0) -> list[Record]:
     lines = TextLines(io.StringIO(body, "" if body.count("\r") > 2 * body.count("\n") else "\n"))
     lines.number = before
-    return list(islice(RecordReader(lines, dialect, width), _RECORDS))
+    return list(islice(RecordReader(lines, dialect, width), RECORDS_JUDGED))
 
 
 def _uncommented(source: Source, records: list[Record]) -> list[Record]:
