@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from kotoba_client import Client, KotobaError
-from tests.app.importer.formats.reading import properties
+from tests.app.importer.formats.reading import properties, tagged
 from tests.dashboard.visit import (
     Visitor,
     button,
@@ -160,7 +160,7 @@ def test_results_download_as_png_and_as_csv_whose_formulas_stay_text(page):
         "elementId(n)",
         "labels(n)",
         "n.name",
-        "'=h",
+        '"=h":json',
         "a:escaped",
         "b:escaped",
         "c",
@@ -169,16 +169,27 @@ def test_results_download_as_png_and_as_csv_whose_formulas_stay_text(page):
     assert row[1:] == ["Isle", "Skye", "-1", "'=1+1", "' @x", 'é,"\n', ""]
 
 
-def test_a_downloaded_table_imports_with_its_text_unchanged(page):
-    run(
-        page,
-        "UNWIND [['=1', '7', -1], [\"'x\", '', 2]] AS r RETURN r[0] AS a, r[1] AS b, r[2] AS c",
-    )
+@pytest.mark.parametrize(
+    ("rows", "header", "expected"),
+    [
+        (
+            "['=1', '7', -1], [\"'x\", '', 2]",
+            "a:escaped,b:escaped,c",
+            [{"a": "=1", "b": "7", "c": -1}, {"a": "'x", "b": "", "c": 2}],
+        ),
+        (
+            "[date('1984-10-11'), ['x', 'y'], 1.0], [null, null, null]",
+            "a:json,b:string[],c:float",
+            [{"a": tagged("date", "1984-10-11"), "b": ["x", "y"], "c": 1.0}, {}],
+        ),
+        ("['Ada', true, 2.0]", "a,b,c", [{"a": "Ada", "b": True, "c": 2.0}]),
+    ],
+)
+def test_a_downloaded_table_imports_unchanged(page, rows, header, expected):
+    run(page, f"UNWIND [{rows}] AS r RETURN r[0] AS a, r[1] AS b, r[2] AS c")
     path = downloaded(page, "Table as CSV")
-    assert properties(path.rename(path.with_suffix(".csv"))) == [
-        {"a": "=1", "b": "7", "c": -1},
-        {"a": "'x", "b": "", "c": 2},
-    ]
+    assert path.read_text(encoding="utf-8-sig").splitlines()[0] == header
+    assert repr(properties(path.rename(path.with_suffix(".csv")))) == repr(expected)
 
 
 def test_a_statement_on_another_server_is_listed_and_stopped(page, cluster):

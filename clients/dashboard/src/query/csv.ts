@@ -1,36 +1,20 @@
-/** CSV export of a result (RFC 4180), safe to open in a spreadsheet. */
+/** CSV export of a result (RFC 4180), safe to open in a spreadsheet, and importable unchanged. */
 
 import type { Edge, Entity, Node } from "kotoba-client";
-import { isNumber, valueText } from "../graph/json.js";
 import { type Column, columnsOf } from "./columns.js";
+import { cellOf, storable, typedHeader } from "./csv-types.js";
 import type { Result } from "./result.js";
 
 /** Without a byte order mark, Excel does not read the file as UTF-8. */
 const BOM = "\uFEFF";
-/** Text that a spreadsheet would run as a formula. An apostrophe before it keeps it text. */
-const FORMULA = /^(?:\s*[=+\-@＝＋－＠]|[\t\r\n])/;
-/** Text that `kotoba import` may take for a number, and text that it takes for a missing one. */
-const NUMBER = /^[−,.]*[\d０-９][\d０-９,.'’，．\s]*(?:e[+-]?\d+)?$/i;
-const MISSING = /^(?:null|n\/?a|#n\/a|<na>|nan|nat|none|nil|\\n)?$/i;
 
 export function csvOf(result: Result): string {
   const columns = columnsOf(result).flatMap(identifying);
-  const marks = columns.map(({ valueIn }) => needsMark(result.rows.map(valueIn)));
-  const lines = [
-    columns.map(({ title }, place) => fieldOf(marks[place] ? `${title}:escaped` : title)),
-    ...result.rows.map((row) =>
-      columns.map(({ valueIn }, place) => fieldOf(valueIn(row), marks[place])),
-    ),
-  ];
-  return BOM + lines.map((fields) => `${fields.join(",") || '""'}\r\n`).join("");
-}
-
-/** True if an import would change the column's text: it has a formula, or looks like numbers. */
-function needsMark(values: readonly unknown[]): boolean {
-  const texts = values.filter((value) => value !== null && !isNumber(value)).map(valueText);
-  const present = texts.map((text) => text.trim()).filter((text) => !MISSING.test(text));
-  const looksNumeric = present.length > 0 && present.every((text) => NUMBER.test(text));
-  return looksNumeric || texts.some((text) => FORMULA.test(text));
+  const rows = result.rows.map((row) => columns.map(({ valueIn }) => storable(valueIn(row))));
+  const names = columns.map(({ title }) => title);
+  const { header, kinds } = typedHeader(names, rows);
+  const cells = rows.map((row) => row.map((value, place) => cellOf(value, kinds[place])));
+  return BOM + [header, ...cells].map(lineOf).join("");
 }
 
 /** Replaces a column of entities by their ids, and their labels or type. */
@@ -49,13 +33,12 @@ function identifying(column: Column): Column[] {
   ];
 }
 
-/** In a marked column, an import removes one leading apostrophe. */
-function fieldOf(value: unknown, isMarked = false): string {
-  if (value === null || value === undefined) return "";
-  if (isNumber(value)) return valueText(value);
-  const plain = valueText(value);
-  const isProtected = FORMULA.test(plain) || (isMarked && /^(?:'|$)/.test(plain));
-  const text = isProtected ? `'${plain}` : plain;
-  // Semicolons and tabs are quoted too, since a spreadsheet may split at them.
+/** Quotes tell a row of nulls from a blank one. */
+function lineOf(cells: readonly string[]): string {
+  return `${cells.some(Boolean) ? "" : '""'}${cells.map(fieldOf).join(",")}\r\n`;
+}
+
+/** Semicolons and tabs are quoted too, since a spreadsheet may split at them. */
+function fieldOf(text: string): string {
   return /[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }

@@ -1,0 +1,101 @@
+/**
+ * The types that a CSV header needs so that `kotoba import` restores the values.
+ * The rules are those of a saved result, in `cli/exports/delimited_results.py`.
+ */
+
+import { toJson } from "kotoba-client/json";
+import { isNumber, isOpen, lineOf, typedText, valueText } from "../graph/json.js";
+
+type Rows = readonly (readonly unknown[])[];
+
+const PLAIN_NAME = /^[\p{L}\p{N}_][^:|\0-\x1f]*(?<!\s)$/u;
+/** Text that an import would drop or trim, or that a spreadsheet would run as a formula. */
+const FRAGILE = /^(?:$|[\s=+\-@＝＋－＠])/;
+/** Text that an import may take for a number, a boolean or a missing value. */
+const NO_WORD =
+  /^(?:[−,.]*[\d０-９][\d０-９,.'’，．\s]*(?:e[+-]?\d+)?|true|false|null|#?n\/?a|<na>|nan|nat|none|nil|\\n)\s*$/i;
+/** Text that may make an import see another delimiter, a comment, a remark, totals or a header. */
+const LAYOUT = [
+  /[|;\t\r\n]|^(?:[#~\uFEFF]|```|\(\d+ row|(?:source|notes?|total): |(?:exported|generated) )/i,
+  /^(?:(?:grand |sub)?total(?:s|e| général)?|totaal|sum(?:a|me)?|gesamt\w*|итого|合[計计]|总计|합계):?\s*$/i,
+  /^(?:name|source|target|from|to|src|dst|label|type|(?:.*[_. ])?id|.*:[a-z_]+(?:\W.*)?)\s*$/i,
+  /[a-z]I[dD]\s*$/,
+];
+
+export function typedHeader(names: string[], rows: Rows): { header: string[]; kinds: string[] } {
+  const columns = names.map((_, place) => rows.map((row) => row[place]));
+  let kinds = names.map((name, place) => columnKind(name, columns[place]!));
+  const isTyped = () => kinds.some((kind, place) => needsType(kind, columns[place]!));
+  if (!isTyped())
+    kinds = kinds.map((kind, place) => (hasNoWords(columns[place]!) ? "escaped" : kind));
+  if (!kinds.includes("escaped") && !kinds.includes("json") && mayBeMisread(names, rows)) {
+    const place = kinds.indexOf("string");
+    kinds[Math.max(place, 0)] = place < 0 ? "json" : "escaped";
+  }
+  const omitted = isTyped() ? ["string"] : ["string", "int", "float", "bool"];
+  const header = names.map((name, place) =>
+    omitted.includes(kinds[place]!)
+      ? name
+      : `${PLAIN_NAME.test(name) ? name : toJson(name)}:${kinds[place]}`,
+  );
+  return { header, kinds };
+}
+
+/** Replaces a value that no property can hold by its JSON text. */
+export function storable(value: unknown): unknown {
+  const items: unknown[] = Array.isArray(value) ? value : [value];
+  const isScalar = (item: unknown) => !isOpen(item) || Object.keys(item).join() === "/";
+  return items.every(isScalar) ? (value ?? null) : lineOf(value);
+}
+
+export function cellOf(value: unknown, kind?: string): string {
+  if (value === null) return "";
+  if (kind === "json") return toJson(value);
+  const text = [value].flat().map(valueText).join(";");
+  return kind === "escaped" && (FRAGILE.test(text) || text[0] === "'") ? `'${text}` : text;
+}
+
+function columnKind(name: string, values: readonly unknown[]): string {
+  const kinds = new Set(values.filter((value) => value !== null).map(kindOf));
+  if (kinds.has("escaped")) kinds.delete("string");
+  const [kind = "string"] = kinds;
+  return kinds.size > 1 || !PLAIN_NAME.test(name) ? "json" : kind;
+}
+
+function kindOf(value: unknown): string {
+  if (typeof value === "string")
+    return value.includes("\0") ? "json" : FRAGILE.test(value) ? "escaped" : "string";
+  if (typeof value === "boolean") return "bool";
+  if (isNumber(value)) return /^-?\d+$/.test(valueText(value)) ? "int" : "float";
+  if (value === null || FRAGILE.test(cellOf(value))) return "json";
+  if (!Array.isArray(value))
+    return typedText(value) ? Object.keys((value as { "/": object })["/"]).join() : "json";
+  const [kind, other] = new Set(value.map(kindOf));
+  const isOdd = value.some((item) => /^[[{]|[;\r\n]|\s$/.test(valueText(item)));
+  return other || isOdd || kind === "json" || kind === "escaped" ? "json" : `${kind}[]`;
+}
+
+/** Inference takes whole floats beside gaps for integers, and extreme ones for codes. */
+function needsType(kind: string, values: readonly unknown[]): boolean {
+  if (kind !== "float") return !["string", "escaped", "int", "bool"].includes(kind);
+  const sizes = values.filter(isNumber).map((value) => Math.abs(Number(valueText(value))));
+  const isExtreme = sizes.some((size) => size !== 0 && (size < 1e-7 || size >= 1e15));
+  return isExtreme || (values.includes(null) && sizes.every(Number.isInteger));
+}
+
+function hasNoWords(values: readonly unknown[]): boolean {
+  const present = values.filter((value) => value !== null);
+  return present.length > 0 && present.every((one) => typeof one === "string" && NO_WORD.test(one));
+}
+
+function mayBeMisread(names: readonly string[], rows: Rows): boolean {
+  const shapeOf = (text: string) => text.trim().replace(/\d+/g, "0");
+  const shapes = new Set(names.map(shapeOf));
+  const isDoubtful = (text: unknown) =>
+    typeof text === "string" && (shapes.has(shapeOf(text)) || LAYOUT.some((one) => one.test(text)));
+  return (
+    names.some((name) => /^\d|[@,;]/.test(name)) ||
+    [rows[0], rows.at(-1)].some((row) => row?.[0] === null) ||
+    rows.some((row) => row.every((value) => value === null) || row.flat().some(isDoubtful))
+  );
+}
