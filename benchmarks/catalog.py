@@ -144,6 +144,10 @@ SUBJECTS: Final = {
             "benchmarks.operations.statement_statistics",
             "What do the statement statistics add to a transaction?",
         ),
+        Benchmark(
+            "benchmarks.operations.safeguards",
+            "What do constraints, locks and an upgrade cost at ten times the size?",
+        ),
     ),
     "Scalability": (
         Benchmark(
