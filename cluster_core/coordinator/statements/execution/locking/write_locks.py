@@ -305,12 +305,17 @@ class WriteLocks:
             await self._begin().try_acquire(Claim(precision=lock), 0, deadline)
 
     async def after_search(self, store: SnapshotStore, deadline: float) -> bool:
-        """Reserve what a contended statement that only reads has searched, unless it must wait."""
+        """Reserve what a contended statement that only reads has searched, unless it must wait.
+
+        It claims no key that earlier statements have written, since those would never lapse.
+        """
         if self._is_optimistic or not _has_searched(store):
             return True
         claimant = self._begin()
         self._leased().is_needed = self._is_unrefined = True
-        claim = (await self._build(store, Extent.READS)).beyond(claimant.claimed)
+        claim = await self._build(store, Extent.READS)
+        claim.locks, claim.writes = {}, {}
+        claim = claim.beyond(claimant.claimed)
         claim.precision = self._unrefined_lock()
         acquisition = await claimant.try_acquire(claim, store.snapshot_reader.timestamp, deadline)
         return acquisition is not Acquisition.STALE
