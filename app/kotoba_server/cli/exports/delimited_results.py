@@ -34,6 +34,7 @@ from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, is_subtotal
 from kotoba_server.importer.formats.csv.headings import filled
 from kotoba_server.importer.formats.csv.layout import RECORDS_JUDGED
 from kotoba_server.importer.model.notations import NULL_MARKERS, exact_number, number_readings
+from kotoba_server.importer.model.role_names import may_be_plain_id
 
 __all__ = ["DelimitedResult", "protection_notes"]
 
@@ -75,6 +76,8 @@ class _Column:
 
     @property
     def needs_type(self) -> bool:
+        if self.kind in ("float", "bool") and may_be_plain_id(self.name):
+            return True  # An id is inferred only from integers.
         if self.kind == "float":  # Whole floats beside gaps are how pandas writes integers.
             return self.has_extreme_floats or (self.has_nulls and not self.has_fractions)
         return self.kind not in ("int", "bool", *_TEXTS)

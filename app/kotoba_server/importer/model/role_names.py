@@ -26,6 +26,7 @@ __all__ = [
     "end_pairs",
     "is_id_like",
     "is_period",
+    "may_be_plain_id",
     "type_word",
     "word_of",
 ]
@@ -37,6 +38,7 @@ ID_WORDS: Final = ("id", "nodeid", "vertexid")
 _ID_LIKE: Final = re.compile(
     r"(?i:(.*[\W_]|node|vertex|u{1,2})?(id|key)|name|index|node)|.*[a-z]I[dD]"
 )
+_NOUN_ID: Final = re.compile(r".*([\W_][iI]|[a-z]I)[dD]")
 LABEL_WORDS: Final = ("labels", "label", "nodetype", "entitytype", "type")
 
 _ENDS: Final = (
@@ -97,6 +99,11 @@ _YEAR_OR_TIME: Final = re.compile(
 @lru_cache(maxsize=4_096)
 def word_of(name: str) -> str:
     return re.sub(r"[\W_]", "", name.casefold())
+
+
+def may_be_plain_id(name: str) -> bool:
+    """Test whether a column such as ``id``, ``person_id`` or ``personId`` is some label's id."""
+    return word_of(name) in ID_WORDS or _NOUN_ID.fullmatch(name) is not None
 
 
 def is_id_like(name: str) -> bool:

@@ -9,6 +9,8 @@ import { isNumber, isOpen, lineOf, typedText, valueText } from "../graph/json.js
 type Rows = readonly (readonly unknown[])[];
 
 const PLAIN_NAME = /^[\p{L}\p{N}_][^:|\0-\x1f]*(?<!\s)$/u;
+/** A name that an import may take for the id, which it infers only from integers. */
+const ID_NAME = [/^[\W_]*(?:node|vertex)?[\W_]*id[\W_]*$|[\W_]id$/i, /[a-z]I[dD]$/];
 /** Text that an import would drop or trim, or that a spreadsheet would run as a formula. */
 const FRAGILE = /^(?:$|[\s=+\-@＝＋－＠])/;
 /** Text that an import may take for a number, a boolean or a missing value. */
@@ -25,7 +27,8 @@ const LAYOUT = [
 export function typedHeader(names: string[], rows: Rows): { header: string[]; kinds: string[] } {
   const columns = names.map((_, place) => rows.map((row) => row[place]));
   let kinds = names.map((name, place) => columnKind(name, columns[place]!));
-  const isTyped = () => kinds.some((kind, place) => needsType(kind, columns[place]!));
+  const isTyped = () =>
+    kinds.some((kind, place) => needsType(names[place]!, kind, columns[place]!));
   if (!isTyped())
     kinds = kinds.map((kind, place) => (hasNoWords(columns[place]!) ? "escaped" : kind));
   if (!kinds.includes("escaped") && !kinds.includes("json") && mayBeMisread(names, rows)) {
@@ -76,7 +79,8 @@ function kindOf(value: unknown): string {
 }
 
 /** Inference takes whole floats beside gaps for integers, and extreme ones for codes. */
-function needsType(kind: string, values: readonly unknown[]): boolean {
+function needsType(name: string, kind: string, values: readonly unknown[]): boolean {
+  if (["float", "bool"].includes(kind) && ID_NAME.some((one) => one.test(name))) return true;
   if (kind !== "float") return !["string", "escaped", "int", "bool"].includes(kind);
   const sizes = values.filter(isNumber).map((value) => Math.abs(Number(valueText(value))));
   const isExtreme = sizes.some((size) => size !== 0 && (size < 1e-7 || size >= 1e15));
