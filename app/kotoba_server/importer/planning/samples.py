@@ -1,6 +1,6 @@
 """Samples: the columns of a file and their first cells, from which the import is planned."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -20,6 +20,7 @@ __all__ = [
     "Sample",
     "cell_batches",
     "cells_of",
+    "column_batches",
     "field_names",
     "labels_of",
     "named_columns",
@@ -130,13 +131,20 @@ def labels_of(source: Source, sample: Sample) -> frozenset[str]:
 
 def cells_of(source: Source, key: str) -> Iterator[Any]:
     """Yield the cells of all rows in the field with this key."""
+    for batch in column_batches(source, [key]):
+        yield from batch[key]
+
+
+def column_batches(source: Source, keys: Collection[str]) -> Iterator[dict[str, Sequence[Any]]]:
+    """Yield the cells of several fields by key, for some rows at a time, in one pass."""
     with content_of(source) as content:
         if isinstance(content, Table):
-            place = list(map(position_key, range(len(content.header)))).index(key)
+            places = {position_key(place): place for place in range(len(content.header))}
             for batch in cell_batches(content):
-                yield from batch.columns[place]
+                yield {key: batch.columns[places[key]] for key in keys}
         elif isinstance(content, Documents):
-            yield from (flat_fields(source, one.value).get(key) for one in content.documents)
+            for fields in (flat_fields(source, one.value) for one in content.documents):
+                yield {key: [fields.get(key)] for key in keys}
 
 
 def cell_batches(table: Table) -> Iterator[Cells]:
