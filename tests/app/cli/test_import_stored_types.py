@@ -174,3 +174,44 @@ def test_an_import_that_began_with_booleans_as_text_keeps_them(s, monkeypatch):
         assert interrupted(s, PLAIN, patch, after=0) == 1
     assert s.load(PLAIN) == 0
     assert s.rows("MATCH (n:Person) RETURN n.id, n.active") == [(1, "true"), (2, "false")]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("year", ["2020", "2020.0", "true"])
+def test_an_untyped_edge_key_follows_the_graph(s, year):
+    write(ages=AGES, first=f"source,target,y\n1,2,{year}\n")
+    assert s.load(f"{PLAIN} --edges K=first.csv") == 0
+    start, end = s.rows("MATCH (a)-->(b) RETURN elementId(a), elementId(b)")[0]
+    write(more=f":START_ID,:END_ID,y,z\n{start},{end},{year},q\n")
+    assert s.load("--update --edge-key K=y --edges K=more.csv") == 0
+    assert s.rows("MATCH ()-[e]->() RETURN toString(e.y), e.z") == [(year, "q")]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("first", ["", "--update --node-key P=code"])
+def test_an_update_finds_a_key_whatever_stands_beside_it(new, first):
+    """Without a key, the first import stores floats, integers and booleans."""
+    pairs = {"P": ("1.0", "2.50"), "Q": ('"2,000"', '"1,234,000"'), "R": ("true", "false")}
+    for label, (a, b) in pairs.items():
+        write(**{label: f"code,v\n{a},a\n{b},b\n"}, more=f"code,v\nX,x\n{a},c\n")
+        write(links=f":START_ID({label}),:END_ID({label})\n{a},{b}\n")
+        assert new.load(f"--nodes {label}={label}.csv {first.replace('P', label)}") == 0
+        assert new.load(f"--update --node-key {label}=code --nodes {label}=more.csv") == 0
+        assert new.load("--update --edges K=links.csv") == 0
+        assert new.rows(f"MATCH (n:{label}) RETURN n.v") == [("b",), ("c",), ("x",)]
+        assert new.rows(f"MATCH (a:{label})-->(b) RETURN a.v, b.v") == [("c", "b")]
+
+
+@pytest.mark.full
+def test_the_key_of_a_unique_index_needs_plain_integers(new):
+    for label in "PQ":
+        new.db.cypher(f"CREATE CONSTRAINT FOR (n:{label}) REQUIRE n.code IS UNIQUE")
+    write(marks="code,v\n1,a\nNA,b\n-,c\n", plain="code,v\n1,a\n")
+    assert new.load("--update --nodes P=marks.csv --nodes Q=plain.csv") == 0
+    assert "importing code as text, because only plain integers" in new.said
+    write(sections="code,v\n1.1,b\n1.10,c\n1.2,d\n")
+    for _ in range(2):
+        assert new.load("--update --nodes Q=sections.csv --nodes Q=plain.csv") == 0
+    assert new.rows("MATCH (n:P) RETURN n.code") == [("-",), ("1",), ("NA",)]
+    found = new.rows("MATCH (n:Q) RETURN n.v, n.code")
+    assert found == [("a", 1), ("b", "1.1"), ("c", "1.10"), ("d", "1.2")]

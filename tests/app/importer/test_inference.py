@@ -326,3 +326,67 @@ def test_columns_that_disagree_on_the_decimal_mark_get_a_warning(tmp_path):
         ((source, rows),) = planned(tmp_path, files, ["a.csv"], infer_types=True, **override)
         assert rows[0].properties == {"price": 2.25, "floors": "1,2"}
         assert "warning" not in str(source.hints)
+
+
+def test_each_column_is_searched_for_its_own_second_spelling(tmp_path):
+    files = {"a.csv": "a,b,c\n2.20,2.2,1.050\n0.005,0.050,1.05\n"}
+    ((source, _),) = planned(tmp_path, files, ["a.csv"])
+    assert [hint.partition(";")[0] for hint in source.hints] == [
+        "warning: as a float, '1.050' equals another value of c"
+    ]
+
+
+def test_a_hint_leaves_out_the_columns_that_follow_a_precedent(tmp_path):
+    files = {"a.csv": "ok,day,n\nyes,2024-01-02,1\nno,2024-01-03,2\nno,2024-01-04,x\n"}
+    files["b.csv"] = "ok:bool,n:int\ntrue,1\n"
+    (source, _), _ = planned(tmp_path, files, ["P=a.csv", "P=b.csv"])
+    assert source.hints == ("day stayed text; --infer-types finds numbers, booleans and dates",)
+
+
+@pytest.mark.parametrize(
+    ("header", "place"),
+    [
+        ("id|a|b", {"nodes": ["P=a.csv"]}),
+        ("k|a|b", {"nodes": ["P=a.csv"], "node_keys": ["P=k"]}),
+        ("k|source|target", {"edges": ["P=a.csv"], "edge_keys": ["P=k"]}),
+    ],
+)
+@pytest.mark.parametrize(
+    ("cells", "expected"),
+    [
+        (["0", "-7", "9007199254740993"], [0, -7, 9007199254740993]),
+        (["1.0", "2.0"], None),
+        (["1.5", "2"], None),
+        (["1,234,000", "2,000"], None),
+        (["-0", "0"], None),
+        (["true", "TRUE"], None),
+        (["1", "NA", "-"], None),
+        ([*map(str, range(7_000)), "7000.0"], None),
+    ],
+)
+def test_a_key_is_inferred_only_from_plain_integers(tmp_path, header, place, cells, expected):
+    content = header + "\n" + "".join(f"{cell}|x|y\n" for cell in cells)
+    ((source, rows),) = planned(tmp_path, {"a.csv": content}, **place)
+    assert repr([next(iter(row.properties.values())) for row in rows]) == repr(expected or cells)
+    assert ("is no plain integer" in str(source.hints)) == (expected is None)
+
+
+@pytest.mark.parametrize(
+    ("other", "expected"),
+    [
+        ("id\n9\n", ["1.0", "2,000", "-0", "3.10", "NA", "true", "9"]),
+        ("id:int\n9\n", [1, 2000, "-0", "3.10", "NA", "true", 9]),
+        ("id:float\n9\n", [1.0, 2000, "-0", 3.1, "NA", "true", 9.0]),
+        ("id:bool\nno\n", ["1.0", "2,000", "-0", "3.10", "NA", True, False]),
+    ],
+)
+def test_each_value_of_a_key_follows_its_precedent(tmp_path, other, expected):
+    files = {"a.csv": "id|x\n1.0|a\n2,000|a\n-0|a\n3.10|a\nNA|a\ntrue|a\n", "b.csv": other}
+    rows = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"])
+    assert repr([row.properties["id"] for row in rows]) == repr(expected)
+
+
+def test_a_key_that_may_be_either_of_two_floats_fails_its_row(tmp_path):
+    files = {"a.csv": "id|x\n2,125|a\nX|a\n", "b.csv": "id:float\n9\n"}
+    failed, *_ = rows_of(tmp_path, files, ["P=a.csv", "P=b.csv"])
+    assert "'2,125' may have a decimal or a thousands separator" in str(failed)

@@ -9,9 +9,10 @@ import pytest
 
 from cluster_core.graph.model.cid import parse_cid
 from kotoba_server.importer.ledger import Counts, Ledger, RowError
-from kotoba_server.importer.loading.merge_operations import Keys, Merges
+from kotoba_server.importer.loading.merge_operations import Merges
 from kotoba_server.importer.model.columns import parse_column
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, NodeRow, Row
+from kotoba_server.importer.planning.merge_keys import Keys
 from tests.app.importer.fake_node import cid_of
 
 ANN = {"email": "ann@example.org", "name": "Ann"}

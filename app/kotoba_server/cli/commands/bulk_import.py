@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import orjson
 
@@ -28,7 +28,7 @@ from kotoba_server.importer.loading.loader import (
     TooManyFailures,
     Update,
 )
-from kotoba_server.importer.loading.merge_operations import Keys, Merges
+from kotoba_server.importer.loading.merge_operations import Merges
 from kotoba_server.importer.loading.summary import (
     Outcome,
     causes_of,
@@ -38,12 +38,12 @@ from kotoba_server.importer.loading.summary import (
     print_table,
 )
 from kotoba_server.importer.loading.unique_keys import find_keys, known_keys
-from kotoba_server.importer.model.columns import BadColumn, Column, parse_column
 from kotoba_server.importer.model.sources import BadSource, Source
 from kotoba_server.importer.options import ImportOptions
 from kotoba_server.importer.planning.derived import Identified, Input, identify
 from kotoba_server.importer.planning.foreign_keys import foreign_keys
 from kotoba_server.importer.planning.inputs import sources_of
+from kotoba_server.importer.planning.merge_keys import MergeKeys, merge_keys
 from kotoba_server.importer.planning.missing_nodes import missing_nodes, require_ends
 from kotoba_server.importer.planning.preview import (
     dry_run,
@@ -69,6 +69,7 @@ __all__ = [
 ]
 
 INCOMPLETE: Final = 3
+_NO_KEYS: Final = MergeKeys({}, {})
 _INTERRUPTED: Final = 130
 _RESUME: Final = "run the same command to resume"
 
@@ -153,7 +154,7 @@ async def load(
     options: ImportOptions,
     sources: Sequence[Source],
     ledger: Ledger,
-    keys: _Keys | None = None,
+    keys: MergeKeys | None = None,
 ) -> Outcome:
     """Import ``sources``, or what ``ledger`` says is left of them."""
     began = time.monotonic()
@@ -164,7 +165,7 @@ async def load(
         run = _Run(api, ledger, meter, options, identified)
         identities = {one.identity for one in identified}
         try:
-            reports, known_before = await run.load(keys or _Keys({}, {}))
+            reports, known_before = await run.load(keys or _NO_KEYS)
         except TooManyFailures:
             for line in failure_lines(causes_of(ledger.chunks.errors(identities))):
                 meter.note(line)
@@ -208,7 +209,7 @@ class _Run:
             errors_max=options.errors_max,
         )
 
-    async def load(self, keys: _Keys) -> tuple[list[FileReport], int]:
+    async def load(self, keys: MergeKeys) -> tuple[list[FileReport], int]:
         """Return the reports, and the number of rows whose ID an earlier file has."""
         if self._options.update:
             return await self._update(keys), 0
@@ -216,10 +217,10 @@ class _Run:
             return await self._bulk_load(), 0
         return await self._import()
 
-    async def _settle_types(self, node_keys: Keys) -> None:
+    async def _settle_types(self, keys: MergeKeys = _NO_KEYS) -> None:
         """Call this once the ledger has forgotten whatever starts over."""
         graph = None if self._options.initial else GraphChecks(self._api)
-        types = SettledTypes(graph, self._ledger, node_keys, self._meter.note)
+        types = SettledTypes(graph, self._ledger, keys, self._meter.note)
         derive = partial(_inputs_of, self._options, self._ledger)
         self._identified = await types.settle(self._identified, derive)
         self._inputs = [one.input for one in self._identified]
@@ -230,7 +231,7 @@ class _Run:
             require_ends(self._inputs, lambda _: False)
         await self._reruns.before_import(again=options.again)
         require_same_rows(ledger, self._identified)
-        await self._settle_types({})
+        await self._settle_types()
         await self._reruns.admit(self._identified, allow_duplicates=options.allow_duplicates)
         require_ends(self._inputs, ledger.names.has_space)
         is_resuming = ledger.files.has_unfinished()
@@ -251,7 +252,7 @@ class _Run:
         bulk = BulkLoad(self._api, self._ledger, self._meter)
         await bulk.begin(again=again)
         require_same_rows(self._ledger, self._identified)
-        await self._settle_types({})
+        await self._settle_types()
         is_starting = not self._ledger.files.records()
         if is_starting and (warning := warning_for_files(self._api.status, self._inputs)):
             self._meter.note(warning)
@@ -260,13 +261,13 @@ class _Run:
         loader = self._loader(carry=bulk.carry, chunk_rows=chunk_rows, connections=connections)
         return await bulk.load(loader, self._identified)
 
-    async def _update(self, keys: _Keys) -> list[FileReport]:
+    async def _update(self, keys: MergeKeys) -> list[FileReport]:
         api, options, ledger = self._api, self._options, self._ledger
         if options.again:
             ledger.forget()
         ledger.require_no_bulk_load()
         await self._reruns.before_update()
-        await self._settle_types(await known_keys(api, keys.nodes))
+        await self._settle_types(keys._replace(nodes=await known_keys(api, keys.nodes)))
         of_nodes = await find_keys(
             api,
             self._inputs,
@@ -312,36 +313,14 @@ def _check_written(paths: Sequence[Path]) -> None:
             raise CommandFailed(f"{option}: {place} is used for something else", exit_code=2)
 
 
-class _Keys(NamedTuple):
-    """The merge keys of ``--update``."""
-
-    nodes: Keys
-    edges: Keys
-
-
-def _keys(options: ImportOptions) -> _Keys:
+def _keys(options: ImportOptions) -> MergeKeys:
     if options.update and options.initial:
         raise Misused("use --bulk for an empty database, or --update for one with data")
     if not options.update and (options.node_keys or options.edge_keys):
         raise Misused("--node-key and --edge-key go with --update")
     if options.missing_labels and not options.create_missing_nodes:
         raise Misused("--missing-label goes with --create-missing-nodes")
-    return _Keys(
-        dict(_key("--node-key", text) for text in options.node_keys),
-        dict(_key("--edge-key", text) for text in options.edge_keys),
-    )
-
-
-def _key(option: str, text: str) -> tuple[str, list[Column]]:
-    label, _, names = text.partition("=")
-    try:
-        columns = [parse_column(name) for name in names.split(",") if label and name]
-    except BadColumn as error:
-        raise CommandFailed(f"{option}: {error}", exit_code=2) from None
-    if not columns or any(column.role != "property" for column in columns):
-        why = f"{text!r} is not like LABEL=PROPERTY or LABEL=PROPERTY,PROPERTY"
-        raise CommandFailed(f"{option}: {why}", exit_code=2)
-    return label, columns
+    return merge_keys(options)
 
 
 def _beside(path: Path, suffix: str) -> Path:

@@ -18,11 +18,9 @@ from kotoba_server.importer.ledger import Ledger, RowError
 from kotoba_server.importer.loading.create_operations import repeated, same_id, unknown
 from kotoba_server.importer.model.columns import BadValue, Column, value_of
 from kotoba_server.importer.model.rows import BadRow, EdgeRow, Key, NodeRow, Row
+from kotoba_server.importer.planning.merge_keys import Keys
 
-__all__ = ["Keys", "Merges"]
-
-Keys = Mapping[str, Sequence[Column]]
-"""For each label, the properties that identify a node, or an edge among those with equal ends."""
+__all__ = ["Merges"]
 
 _IDENTITY_BYTES: Final = 16
 

@@ -9,13 +9,12 @@ from typing import Any, Final
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api
 from kotoba_server.connection.database import program
-from kotoba_server.importer.loading.merge_operations import Keys
-from kotoba_server.importer.model.columns import NUMBER_OR_TEXT, Column
+from kotoba_server.importer.model.columns import Column
 from kotoba_server.importer.model.rows import EdgeRow, NodeRow
 from kotoba_server.importer.planning.derived import Input, file_of, first_rows
+from kotoba_server.importer.planning.merge_keys import Keys
 from kotoba_server.importer.planning.missing_nodes import MissingNodes
-from kotoba_server.importer.planning.precedents import precedent_in
-from kotoba_server.importer.planning.surveys import NUMERIC
+from kotoba_server.importer.planning.precedents import KEY_KINDS, precedent_in
 from kotoba_server.importer.resume.graph_checks import GraphChecks, other_types
 
 __all__ = ["find_keys", "known_keys"]
@@ -86,15 +85,15 @@ def _spaces_of_ends(sources: Sequence[Input]) -> set[str]:
 
 
 async def _with_stored_type(api: Api, label: str, key: Column, coming: Sequence[NodeRow]) -> Column:
-    """Read the ends of edges, which are text, as numbers if the graph has such keys.
+    """Read the ends of edges, which are text, as the type of the keys in the graph.
 
     If it has none, the nodes that are about to be written decide.
     """
     name = str(key.name)
     stored = await GraphChecks(api).values_of("nodes", label, {name}) or {}
     values = stored.get(name) or [row.properties.get(name) for row in coming]
-    has_numbers = precedent_in(values) in NUMERIC
-    return replace(key, role="id", kind=NUMBER_OR_TEXT) if has_numbers else key
+    kind = KEY_KINDS.get(precedent_in(values, is_key=True))
+    return replace(key, kind=kind, is_merge_key=True)
 
 
 async def _check_key_type(

@@ -32,6 +32,7 @@ from kotoba_server.importer.model.nested_values import is_nested, json_text
 from kotoba_server.importer.model.notations import (
     BOOLEANS,
     NULL_MARKERS,
+    WHOLE_FLOAT,
     Notation,
     date_readings,
     exact_number,
@@ -44,6 +45,8 @@ from kotoba_server.importer.model.notations import (
 __all__ = [
     "BOOL_OR_TEXT",
     "EMPTY_STRING",
+    "FLOAT_KEY",
+    "INT_KEY",
     "NUMBER_OR_TEXT",
     "PANDAS_INDEX",
     "BadColumn",
@@ -68,6 +71,10 @@ NUMBER_OR_TEXT: Final = "number or text"
 """The type of a column that also has text, for a property that holds numbers elsewhere."""
 BOOL_OR_TEXT: Final = "boolean or text"
 """The same for a property that holds booleans elsewhere."""
+INT_KEY: Final = "integer or text"
+"""The type of a key that also has other values, for a property that holds integers elsewhere."""
+FLOAT_KEY: Final = "float or text"
+"""The same for a property that holds floats elsewhere."""
 
 _ROLES: Final[dict[str, Role]] = {
     "ID": "id",
@@ -140,6 +147,12 @@ class Column:
     notation: Notation = _UNKNOWN_NOTATION
     prefix: str = ""
     """Precedes each value of an id column in the node's name, but not in its property."""
+    is_merge_key: bool = False
+    """True if ``--update`` matches nodes or edges by this property."""
+
+    @property
+    def is_key(self) -> bool:
+        return self.role == "id" or self.is_merge_key
 
 
 def name_in(text: str) -> str:
@@ -270,6 +283,23 @@ def number_or_text(text: str, notation: Notation = _UNKNOWN_NOTATION) -> int | f
     joins_items = type(number) is int and notation.decimal is None and may_be_list(text.strip())
     is_doubtful = notation.keeps_zeros and (loses_zero or joins_items)
     return text if number is None or is_doubtful else number
+
+
+def _int_key(text: str, decimal: str | None) -> int | str:
+    """Convert ``7``, ``7.0`` and ``7,000``. ``7.5`` and the doubtful ``7.000`` are text."""
+    readings = number_readings(text.strip())
+    standard = readings.get(decimal or ".", "")
+    if len(set(readings.values())) == 1 and (whole := WHOLE_FLOAT.fullmatch(standard)):
+        standard = whole[1]
+    number = exact_number(text.strip(), standard) if standard else None
+    return number if type(number) is int else text
+
+
+def _float_key(text: str, decimal: str | None) -> int | float | str:
+    """Convert any number. Raises BadValue for ``7,000``, which may match either of two keys."""
+    standard = _standard_number(text.strip(), decimal or (None if "," in text else "."))
+    number = exact_number(text.strip(), standard) if standard else None
+    return text if number is None else number
 
 
 def bool_or_text(text: str) -> bool | str:
@@ -441,6 +471,9 @@ def _scalar(column: Column, field: Any) -> Any:
         return json_text(field) if kind == "string" and is_nested(field) else field
     if kind == NUMBER_OR_TEXT:
         return number_or_text(field, column.notation)
+    if kind in (INT_KEY, FLOAT_KEY):
+        convert = _int_key if kind == INT_KEY else _float_key
+        return field if field.strip() == "-0" else convert(field, column.notation.decimal)
     if kind == BOOL_OR_TEXT:
         return bool_or_text(field)
     if kind not in _TRIMMED:
@@ -456,5 +489,5 @@ def _scalar(column: Column, field: Any) -> Any:
 def _is_null(column: Column, text: str) -> bool:
     if text in column.notation.nulls:
         return True
-    is_mixed = column.kind in (NUMBER_OR_TEXT, BOOL_OR_TEXT) and column.role == "property"
+    is_mixed = column.kind in (NUMBER_OR_TEXT, BOOL_OR_TEXT) and not column.is_key
     return (is_mixed or column.kind in _NULLABLE) and text.strip() in NULL_MARKERS

@@ -14,6 +14,7 @@ from cluster_core.graph.model.values import INT_MAX, INT_MIN
 __all__ = [
     "BOOLEANS",
     "NULL_MARKERS",
+    "PLAIN_INTEGER",
     "WHOLE_FLOAT",
     "Notation",
     "date_readings",
@@ -25,6 +26,8 @@ __all__ = [
     "number_readings",
 ]
 
+PLAIN_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]*")
+"""An integer whose text comes back unchanged."""
 WHOLE_FLOAT: Final = re.compile(r"(-?[0-9]+)\.0+")
 """How data frames write the integers of a column with missing values."""
 NULL_MARKERS: Final = frozenset(

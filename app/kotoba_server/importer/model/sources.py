@@ -11,10 +11,23 @@ import orjson
 
 from kotoba_server.importer.model.columns import Column
 
-__all__ = ["BadSource", "Kind", "Mixed", "ReadOptions", "References", "Source"]
+__all__ = [
+    "BadSource",
+    "Evidence",
+    "Hint",
+    "Kind",
+    "Mixed",
+    "Precedent",
+    "ReadOptions",
+    "References",
+    "Source",
+]
 
 Kind = Literal["nodes", "edges"]
+Precedent = Literal["string", "int", "float", "bool"]
+"""The type that a property already has, in another file or in the graph."""
 
+_NAMES_LISTED: Final = 8
 _PIECE_BYTES: Final = 1 << 20
 """Bytes hashed at a time, about a millisecond of work."""
 
@@ -75,6 +88,25 @@ class Mixed(NamedTuple):
     """None if the keys declare their roles, as the columns of a typed header do."""
 
 
+class Evidence(NamedTuple):
+    """The facts about an inferred column that let the graph change its type without a new pass."""
+
+    fits_float: bool = True
+    """False if a float may lack the digits for one of its integers."""
+    irregular: str | None = None
+    """The first value that is no plain integer, in any file of its label."""
+    precedent: Precedent | None = None
+    """The type that other files of its label declare."""
+
+
+class Hint(NamedTuple):
+    """An option that the user may have wanted."""
+
+    text: str
+    kept: tuple[str, ...] = ()
+    """The properties that stayed text. If there are any, ``text`` follows those words."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
     """An input file and its read options.
@@ -110,6 +142,8 @@ class Source:
     """Planned columns, by position (``#1``) or JSON key. They override ``columns``."""
     inferred: Mapping[str, Column] = field(default_factory=dict)
     """The columns whose type is inferred, even if as text. They override ``implied``."""
+    evidence: Mapping[str, Evidence] = field(default_factory=dict)
+    """By the keys of ``inferred``, for the columns that were surveyed."""
     row_labels: frozenset[str] = frozenset()
     """The labels of the rows, where inference needs them. "" stands for a row without any."""
     id_space: str | None = None
@@ -121,8 +155,20 @@ class Source:
     mixed: Mixed | None = None
     notes: tuple[str, ...] = ()
     """Detected settings, as phrases for the user."""
-    hints: tuple[str, ...] = ()
-    """Options that the user may have wanted."""
+    advice: tuple[Hint, ...] = ()
+
+    @property
+    def hints(self) -> tuple[str, ...]:
+        """The advice as phrases, without the properties that have got a type since."""
+        typed = {column.name for column in self.inferred.values() if column.kind is not None}
+        phrases = []
+        for hint in self.advice:
+            if not hint.kept:
+                phrases.append(hint.text)
+            elif names := [name for name in hint.kept if name not in typed]:
+                listed = ", ".join(names[:_NAMES_LISTED]) + ", …" * (len(names) > _NAMES_LISTED)
+                phrases.append(f"{listed} stayed text{hint.text}")
+        return tuple(phrases)
 
     @property
     def size(self) -> int:

@@ -9,7 +9,14 @@ from typing import Final
 
 from kotoba_server.importer.model.columns import Column
 
-__all__ = ["Fractions", "is_code_column", "is_quantity", "lost_code", "padded_code"]
+__all__ = [
+    "Fractions",
+    "is_code_column",
+    "is_quantity",
+    "may_lose_codes",
+    "padded_code",
+    "second_spellings",
+]
 
 _FRACTION: Final = re.compile(r"\.(\d+)")
 _PADDED: Final = re.compile(r"\.\d+0\b")
@@ -39,7 +46,10 @@ class Fractions:
     """The forms of a column's decimal places. They spare most columns a pass over their values."""
 
     widths: set[int] = field(default_factory=set)
-    has_padding: bool = False
+    padded: str | None = None
+    """The first value whose fraction ends in a needless zero."""
+    version: str | None = None
+    """The first value like ``3.10``."""
     has_integers: bool = False
     is_measured: bool = False
     """True if some value can be no version or section."""
@@ -50,7 +60,8 @@ class Fractions:
         if "." in text:
             if len(self.widths) < 2:
                 self.widths.update(map(len, _FRACTION.findall(text)))
-            self.has_padding = self.has_padding or bool(_PADDED.search(text))
+            self.padded = self.padded or _line_with(_PADDED, text)
+            self.version = self.version or _line_with(_VERSION, text)
             self.is_measured = self.is_measured or bool(_MEASURED.search(text))
             self.has_high_parts = self.has_high_parts or bool(_HIGH.search(text))
         self.has_integers = self.has_integers or bool(_WHOLE.search(text))
@@ -58,11 +69,16 @@ class Fractions:
     def __or__(self, other: Fractions) -> Fractions:
         return Fractions(
             self.widths | other.widths,
-            self.has_padding or other.has_padding,
+            self.padded or other.padded,
+            self.version or other.version,
             self.has_integers or other.has_integers,
             self.is_measured or other.is_measured,
             self.has_high_parts or other.has_high_parts,
         )
+
+    @property
+    def has_padding(self) -> bool:
+        return self.padded is not None
 
     @property
     def is_uneven(self) -> bool:
@@ -74,6 +90,12 @@ class Fractions:
         """True for ``3.10`` beside ``3.9`` or ``3.11``, but not beside ``3.95`` or ``3.05``."""
         is_counted = self.is_uneven or (self.has_padding and not self.has_high_parts)
         return is_counted and not self.is_measured
+
+
+def _line_with(pattern: re.Pattern[str], text: str) -> str | None:
+    if (found := pattern.search(text)) is None:
+        return None
+    return text[text.rfind("\n", 0, found.start()) + 1 :].partition("\n")[0]
 
 
 def is_code_column(column: Column) -> bool:
@@ -90,31 +112,35 @@ def _words(column: Column) -> list[str]:
     return [word.lower() for word in _WORD.findall(column.name or "")]
 
 
-def padded_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str | None:
+def padded_code(column: Column, fractions: Fractions) -> str | None:
     """Return a value such as ``3.10``, if the column is named like a code or has only versions."""
     if fractions.has_padding and is_code_column(column):
-        return next(filter(_PADDED.search, cells), None)
-    if fractions.may_be_versions and not is_quantity(column):
-        return next(filter(_VERSION.search, cells), None)
-    return None
+        return fractions.padded
+    return fractions.version if fractions.may_be_versions and not is_quantity(column) else None
 
 
-def lost_code(column: Column, fractions: Fractions, cells: Iterable[str]) -> str | None:
-    """Return a value of a column of floats whose trailing zeros may have a meaning.
+def may_lose_codes(column: Column, fractions: Fractions) -> bool:
+    """Test whether two spellings of one float may have two meanings in this column."""
+    return is_code_column(column) or (fractions.is_uneven and not is_quantity(column))
 
-    They may if another value differs only by them, or if the column is named like a code.
+
+def second_spellings(batches: Iterable[tuple[Column, Iterable[str]]]) -> dict[str, str]:
+    """Return, by property, a value that differs from another only by its trailing zeros.
+
+    ``3`` beside ``3.0`` counts only among codes. A temporary database keeps memory flat.
     """
-    is_code = is_code_column(column)
-    if is_code or (fractions.is_uneven and not is_quantity(column)):
-        return _second_spelling(cell.strip() for cell in cells if is_code or "." in cell)
-    return None
-
-
-def _second_spelling(texts: Iterable[str]) -> str | None:
-    """Find a number with two spellings, in a temporary database that keeps memory flat."""
     with closing(sqlite3.connect("")) as seen:
-        seen.execute("CREATE TABLE spellings (number, text, PRIMARY KEY (number, text))")
-        rows = ((float(text), text) for text in texts if _DECIMAL.fullmatch(text))
-        seen.executemany("INSERT OR IGNORE INTO spellings VALUES (?, ?)", rows)
-        repeated = "SELECT max(text) FROM spellings GROUP BY number HAVING count(*) > 1"
-        return next((str(text) for (text,) in seen.execute(repeated)), None)
+        seen.execute(
+            "CREATE TABLE spellings (name, number, text, PRIMARY KEY (name, number, text)) "
+            "WITHOUT ROWID"
+        )
+        for column, cells in batches:
+            is_code = is_code_column(column)
+            texts = {cell.strip() for cell in cells if is_code or "." in cell}
+            rows = ((column.name, float(text), text) for text in filter(_DECIMAL.fullmatch, texts))
+            seen.executemany("INSERT OR IGNORE INTO spellings VALUES (?, ?, ?)", rows)
+        repeated = "SELECT name, max(text) FROM spellings GROUP BY name, number HAVING count(*) > 1"
+        found: dict[str, str] = {}
+        for name, text in seen.execute(repeated):
+            found.setdefault(name, text)
+        return found

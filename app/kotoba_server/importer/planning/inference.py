@@ -2,38 +2,34 @@
 
 By default, an untyped column under a plain header becomes numbers if all its values are, and
 booleans if all are true or false. A doubt keeps it as text, with a hint. ``--infer-types`` also
-finds dates, yes and no, under any header.
+finds dates, yes and no, under any header. By default, a key is inferred only from plain integers.
 
 The files that share a label are judged together, so that a property gets one type.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import reduce
-from itertools import chain
 from operator import or_
 from typing import Final
 
 from kotoba_server.importer.model.columns import Column
 from kotoba_server.importer.model.notations import date_readings, number_readings
-from kotoba_server.importer.model.sources import BadSource, Kind, Source
+from kotoba_server.importer.model.sources import BadSource, Evidence, Hint, Kind, Precedent, Source
 from kotoba_server.importer.planning.codes import (
     is_code_column,
     is_quantity,
-    lost_code,
+    may_lose_codes,
     padded_code,
+    second_spellings,
 )
-from kotoba_server.importer.planning.precedents import (
-    Precedent,
-    following,
-    has_long_ints,
-    precedent_in,
-)
+from kotoba_server.importer.planning.merge_keys import MergeKeys
+from kotoba_server.importer.planning.precedents import following, precedent_in
 from kotoba_server.importer.planning.samples import (
     Field,
     Sample,
-    cells_of,
+    column_batches,
     labels_of,
     named_columns,
     plain_properties,
@@ -58,12 +54,26 @@ _UNIT_SIGNS: Final = "$€£¥% "
 _TEXT_NULLS: Final = ("NULL", "\\N")
 
 
-@dataclass(slots=True, eq=False)
+class _Shown:
+    """The notations that a group of columns shows: those of a file, or those of a property."""
+
+    def __init__(self, surveys: Sequence[Survey]) -> None:
+        self.proven = {family: _proven(surveys, family) for family in (NUMERIC, DATED)}
+        self.has_numbers = any(one.has_thousands or one.has_fractions for one in surveys)
+
+
 class _File:
-    source: Source
-    sample: Sample
-    surveys: list[Survey]
-    hints: list[str] = field(default_factory=list)
+    """A file, and the choices that :func:`_finished` adds to its source."""
+
+    def __init__(self, source: Source, sample: Sample) -> None:
+        self.source = source
+        self.sample = sample
+        self.surveys = surveys_of(source, sample)
+        self.shown = _Shown(self.surveys)
+        self.implied = dict(source.implied)
+        self.inferred = dict(source.inferred)
+        self.evidence: dict[str, Evidence] = {}
+        self.hints: list[Hint] = []
 
 
 @dataclass(slots=True)
@@ -79,40 +89,52 @@ class _Part:
 
     @property
     def column(self) -> Column:
-        return self.file.source.inferred.get(self.key, self.survey.column)
+        return self.file.inferred.get(self.key, self.survey.column)
 
     def choose(self, column: Column) -> None:
-        source = self.file.source
         if self.survey.infers:
-            self.file.source = replace(source, inferred={**source.inferred, self.key: column})
+            self.file.inferred[self.key] = column
         elif column != self.survey.column:
-            self.file.source = replace(source, implied={**source.implied, self.key: column})
+            self.file.implied[self.key] = column
 
     def keep_text(self, why: str) -> None:
         self.choose(replace(self.column, kind=None))
-        self.file.hints.append(f"{self.column.name} stayed text, because {why}")
+        self.file.hints.append(Hint(f", because {why}", (str(self.column.name),)))
 
 
-def with_types(sources: Sequence[Source], samples: Sequence[Sample]) -> list[Source]:
+def with_types(
+    sources: Sequence[Source], samples: Sequence[Sample], keys: MergeKeys
+) -> list[Source]:
     """Add inferred types and notations. Raises BadSource if a requested one is unclear."""
-    files = [_File(*one, surveys_of(*one)) for one in zip(sources, samples, strict=True)]
+    files = [_File(*one) for one in zip(sources, samples, strict=True)]
     if any(survey.infers for file in files for survey in file.surveys):
         for file in files:
             file.source = replace(file.source, row_labels=labels_of(file.source, file.sample))
     for table in _tables_by_label(files):
-        properties = defaultdict[str, list[_Part]](list)
-        for part in (_Part(file, survey) for file in table for survey in file.surveys):
-            properties[str(part.survey.column.name)].append(part)
-        precedents = declared_precedents((file.source, file.sample) for file in table)
-        for name, parts in properties.items():
-            for part in parts:
-                _resolve(part, parts)
-            inferred = [part for part in parts if part.survey.infers]
-            _share_type(inferred)
-            _check_codes(inferred)
-            for part in inferred:
-                _follow(part, precedents.get(name))
+        _choose_types(table, keys)
     return list(map(_finished, files))
+
+
+def _choose_types(table: Sequence[_File], keys: MergeKeys) -> None:
+    properties = defaultdict[str, list[_Part]](list)
+    for part in (_Part(file, survey) for file in table for survey in file.surveys):
+        properties[str(part.survey.column.name)].append(part)
+    precedents = declared_precedents((file.source, file.sample) for file in table)
+    labels = {label for file in table for label in file.source.row_labels}
+    key_names = keys.names(table[0].source.kind, labels)
+    inferred: dict[str, list[_Part]] = {}
+    for name, parts in properties.items():
+        siblings = _Shown([part.survey for part in parts])
+        for part in parts:
+            _resolve(part, siblings)
+        if own := [part for part in parts if part.survey.infers]:
+            inferred[name] = own
+            _share_type(own)
+            _record_evidence(own, precedents.get(name))
+            _check_key(own, is_merge_key=name in key_names)
+    _check_codes(inferred)
+    for part in (part for parts in inferred.values() for part in parts):
+        _follow(part)
 
 
 def _tables_by_label(files: Sequence[_File]) -> list[list[_File]]:
@@ -141,7 +163,7 @@ def declared_precedents(files: Iterable[tuple[Source, Sample]]) -> dict[str, Pre
     return found
 
 
-def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
+def _resolve(part: _Part, siblings: _Shown) -> None:
     """Choose a column's type and notation. What its own values leave open, the other columns of its
     file decide, and then the same column of other files.
     """
@@ -154,8 +176,8 @@ def _resolve(part: _Part, siblings: Sequence[_Part]) -> None:
         part.choose(replace(column, notation=notation))
         return
     family = NUMERIC if kind in NUMERIC else DATED
-    in_file = _proven(part.file.surveys, family)
-    proven = survey.proven or in_file or _proven((one.survey for one in siblings), family)
+    in_file = part.file.shown.proven[family]
+    proven = survey.proven or in_file or siblings.proven[family]
     doubts_commas = "." in in_file or _may_have_lists(part)
     if survey.infers and survey.is_cautious and "," in survey.proven and doubts_commas:
         part.keep_text(f"{survey.separated!r} may be a list; {_converting(part, kind)}")
@@ -200,12 +222,12 @@ def _may_have_lists(part: _Part) -> bool:
     return is_open and part.file.sample.delimiter == ","
 
 
-def _may_join_items(survey: Survey, siblings: Sequence[_Part] = ()) -> bool:
+def _may_join_items(survey: Survey, siblings: _Shown | None = None) -> bool:
     """``101,102,103`` is one integer only if an option, its name or another value says so."""
+    if survey.separated is None or survey.has_thousands or survey.has_fractions:
+        return False
     is_open = survey.column.notation.decimal is None and not is_quantity(survey.column)
-    surveys = (survey, *(part.survey for part in siblings))
-    has_numbers = any(one.has_thousands or one.has_fractions for one in surveys)
-    return survey.separated is not None and is_open and not has_numbers
+    return is_open and not (siblings and siblings.has_numbers)
 
 
 def _may_have_thousands(part: _Part) -> bool:
@@ -224,7 +246,7 @@ def _share_type(parts: Sequence[_Part]) -> None:
     kinds = {part.column.kind for part in parts if part.survey.kinds}
     kind = next(iter(kinds)) if len(kinds) == 1 else _WIDENED.get(frozenset(kinds))
     ints = (part for part in parts if part.column.kind == "int")
-    if kind == "float" and any(has_long_ints(part.file.source, part.key) for part in ints):
+    if kind == "float" and not all(part.survey.fits_float for part in ints):
         kind = None
     for part in parts:
         if kind is None and part.column.kind is not None:
@@ -233,30 +255,64 @@ def _share_type(parts: Sequence[_Part]) -> None:
             part.choose(replace(part.column, kind=kind))
 
 
-def _check_codes(parts: Sequence[_Part]) -> None:
-    """Take back the inferred type float from a column of codes, and warn if in doubt."""
-    if not parts or (column := parts[0].column).kind != "float":
-        return
-
-    def cells() -> Iterator[str]:
-        return chain.from_iterable(cells_of(part.file.source, part.key) for part in parts)
-
-    fractions = reduce(or_, (part.survey.fractions for part in parts))
-    version = padded_code(column, fractions, cells())
-    if (code := version or lost_code(column, fractions, cells())) is None:
-        return
+def _record_evidence(parts: Sequence[_Part], precedent: Precedent | None) -> None:
+    irregular = next(filter(None, (part.survey.irregular for part in parts)), None)
     for part in parts:
-        if version or is_code_column(column):
-            part.keep_text(f"a float would drop the last zero of {code!r}; {_converting(part)}")
-        else:
-            part.file.hints.append(
-                f"warning: as a float, {code!r} equals another value of {column.name}; if they are "
-                f"codes, --map '{part.survey.sampled.text}={column.name}:string' keeps them apart"
-            )
+        part.file.evidence[part.key] = Evidence(part.survey.fits_float, irregular, precedent)
 
 
-def _follow(part: _Part, precedent: Precedent | None) -> None:
-    column = following(part.file.source, part.key, precedent)
+def _check_key(parts: Sequence[_Part], *, is_merge_key: bool) -> None:
+    """By default, take back the type of a key unless all its values are plain integers."""
+    for part in parts if is_merge_key else ():
+        part.choose(replace(part.column, is_merge_key=True))
+    if not any(part.column.is_key for part in parts):
+        return
+    for part in (part for part in parts if part.survey.is_cautious):
+        irregular = part.file.evidence[part.key].irregular
+        if irregular is not None and (kind := part.column.kind) is not None:
+            why = f"it is a key, and {irregular[:40]!r} is no plain integer"
+            part.keep_text(f"{why}; {_converting(part, kind)}")
+
+
+def _check_codes(properties: Mapping[str, Sequence[_Part]]) -> None:
+    """Take back the inferred type float from the columns of codes, and warn if in doubt."""
+    versions: dict[str, str] = {}
+    suspects = defaultdict[_File, dict[str, Column]](dict)
+    for name, parts in properties.items():
+        if (column := parts[0].column).kind != "float":
+            continue
+        fractions = reduce(or_, (part.survey.fractions for part in parts))
+        if version := padded_code(column, fractions):
+            versions[name] = version
+        elif may_lose_codes(column, fractions):
+            for part in parts:
+                suspects[part.file][part.key] = column
+    for name, code in (versions | second_spellings(_suspect_cells(suspects))).items():
+        parts = properties[name]
+        is_code = name in versions or is_code_column(parts[0].column)
+        for part in parts:
+            if is_code:
+                part.keep_text(f"a float would drop the last zero of {code!r}; {_converting(part)}")
+            else:
+                warning = (
+                    f"warning: as a float, {code!r} equals another value of {name}; if they are "
+                    f"codes, --map '{part.survey.sampled.text}={name}:string' keeps them apart"
+                )
+                part.file.hints.append(Hint(warning))
+
+
+def _suspect_cells(
+    suspects: Mapping[_File, Mapping[str, Column]],
+) -> Iterator[tuple[Column, Sequence[str]]]:
+    """Read each file once, for all its columns."""
+    for file, columns in suspects.items():
+        for batch in column_batches(file.source, columns):
+            yield from ((columns[key], cells) for key, cells in batch.items())
+
+
+def _follow(part: _Part) -> None:
+    evidence = part.file.evidence[part.key]
+    column = following(part.column, evidence, evidence.precedent, part.file.source.options)
     if column.kind is None and part.column.kind is not None:
         part.keep_text("another file of this label has it as text; --infer-types converts it")
     else:
@@ -265,7 +321,10 @@ def _follow(part: _Part, precedent: Precedent | None) -> None:
 
 def _finished(file: _File) -> Source:
     """Add the notes and hints for the chosen columns."""
-    source, sample = file.source, file.sample
+    sample = file.sample
+    source = replace(
+        file.source, implied=file.implied, inferred=file.inferred, evidence=file.evidence
+    )
     planned = {**source.implied, **source.inferred}
     if any(one.text == "~id" for one in sample.fields):
         instants = _gremlin_instants(file.surveys, planned)
@@ -276,10 +335,10 @@ def _finished(file: _File) -> Source:
     return replace(
         source,
         notes=(*source.notes, *_notes(column for one, column in typed if column != one.column)),
-        hints=(
-            *_decimal_warnings([survey for survey, _ in typed]),
+        advice=(
+            *map(Hint, _decimal_warnings([survey for survey, _ in typed])),
             *_hints(source, sample, file.surveys),
-            *_text_cell_hints(source, sample),
+            *map(Hint, _text_cell_hints(source, sample)),
             *file.hints,
         ),
     )
@@ -347,25 +406,24 @@ def _text_cell_hints(source: Source, sample: Sample) -> list[str]:
     return hints
 
 
-def _hints(source: Source, sample: Sample, surveys: Sequence[Survey]) -> Iterator[str]:
+def _hints(source: Source, sample: Sample, surveys: Sequence[Survey]) -> Iterator[Hint]:
     """Suggest the options that would make use of what the sample shows."""
     names = [str(one.column.name) for one in surveys if one.infers and one.found and not one.kind]
     if sample.is_text and source.options.infer_types is None and not infers_types(source, sample):
         untyped = (one for one in plain_properties(source, sample) if one[1].kind is None)
         names = [str(column.name) for one, column in untyped if _sampled_kind(one, column)]
     if names:
-        listed = ", ".join(names[:8]) + ", …" * (len(names) > 8)
-        yield f"{listed} stayed text; --infer-types finds numbers, booleans and dates"
+        yield Hint("; --infer-types finds numbers, booleans and dates", tuple(names))
     for survey in (one for one in surveys if one.obstacle):
         cells = [cell.strip(_UNIT_SIGNS) for cell in survey.sampled.cells[:_HINT_ROWS] if cell]
         typed = sum(bool(number_readings(cell) or date_readings(cell)) for cell in cells)
         if survey.obstacle is not None and 2 * typed > len(cells):
             line, text = survey.obstacle
-            yield f"{survey.column.name} stayed text because of {text[:40]!r} in line {line}"
+            yield Hint(f" because of {text[:40]!r} in line {line}", (str(survey.column.name),))
     texts = [one for one, column in named_columns(source, sample) if column.kind is None]
     for marker in _TEXT_NULLS if sample.is_text else ():
         if marker not in source.options.nulls and any(marker in one.cells for one in texts):
-            yield f"{marker} stayed text; --null '{marker}' makes it a missing value"
+            yield Hint(f"{marker} stayed text; --null '{marker}' makes it a missing value")
 
 
 def _sampled_kind(sampled: Field, column: Column) -> str | None:

@@ -22,6 +22,7 @@ from kotoba_server.importer.planning.arango import with_document_handles
 from kotoba_server.importer.planning.end_kinds import with_end_spaces
 from kotoba_server.importer.planning.inference import with_types
 from kotoba_server.importer.planning.mappings import split_mapping, with_mappings
+from kotoba_server.importer.planning.merge_keys import merge_keys
 from kotoba_server.importer.planning.paths import Match, matches
 from kotoba_server.importer.planning.plain_headers import with_roles
 from kotoba_server.importer.planning.role_notes import with_role_notes
@@ -60,7 +61,7 @@ def sources_of(options: ImportOptions) -> list[Source]:
         sources = with_role_notes(sources, samples, has_foreign_keys=bool(options.foreign_keys))
         sources = with_end_spaces(sources, samples, options)
         sources = list(map(with_bracketed_lists, sources, samples))
-        return with_types(sources, samples)
+        return with_types(sources, samples, merge_keys(options))
     except BadSource as error:
         raise CommandFailed(str(error), exit_code=2) from None
 

@@ -7,6 +7,7 @@ the sample leaves a type or a notation open.
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import filterfalse
 from typing import Any, Final
 
 from cluster_core.graph.model.temporal import from_text
@@ -15,6 +16,7 @@ from kotoba_server.importer.model.content import Table
 from kotoba_server.importer.model.headers import column_of, is_typed
 from kotoba_server.importer.model.notations import (
     NULL_MARKERS,
+    PLAIN_INTEGER,
     date_readings,
     exact_number,
     formatted_date,
@@ -31,6 +33,7 @@ __all__ = ["DATED", "NUMERIC", "Survey", "infers_types", "surveys_of"]
 
 NUMERIC: Final = frozenset({"int", "float"})
 DATED: Final = frozenset({"date", "localdatetime", "datetime"})
+_FLOAT_DIGITS: Final = 15
 _SHORT_INTS: Final = re.compile(r"(?:(?:0|-?[1-9]\d{0,14})\n)*+", re.ASCII)
 _SHORT_FLOATS: Final = re.compile(r"(?:-?(?:0|[1-9]\d{0,6})(?:\.\d{1,8})?\n)*+", re.ASCII)
 _FLOATS: Final = re.compile(r"(?:-?\d+\.\d+\n)*+", re.ASCII)
@@ -56,6 +59,10 @@ class Survey:
     """The first value that is text, and its line."""
     separated: str | None = None
     """The first number with a comma or several points, which may also be a list."""
+    irregular: str | None = None
+    """The first value that is no plain integer. In a key, NA is such a value, and no gap."""
+    fits_float: bool = True
+    """False if some value has more characters than a float surely has digits."""
     has_thousands: bool = False
     """True if some number has separators of thousands, and can be no list."""
     has_gaps: bool = False
@@ -91,24 +98,23 @@ class Survey:
     def add(self, cells: Sequence[Any], lines: Sequence[int], list_delimiter: str) -> None:
         texts = dict.fromkeys(cell for cell in cells if isinstance(cell, str))
         self.fractions.add("\n".join(texts))
+        self.fits_float = self.fits_float and max(map(len, texts), default=0) <= _FLOAT_DIGITS
         if self._add_plain_numbers(texts):
             return
+        if self.irregular is None:
+            given = (text for text in texts if text not in self.column.notation.nulls)
+            self.irregular = next(filterfalse(PLAIN_INTEGER.fullmatch, given), None)
         for cell in texts:
             for text in map(
                 str.strip, cell.split(list_delimiter) if self.column.is_list else [cell]
             ):
-                if text in self.column.notation.nulls or self._is_gap(text):
+                if text in self.column.notation.nulls or text in NULL_MARKERS:
                     self.has_gaps = True
                 elif self._add(text) and self.unclear is None:
                     self.unclear = lines[cells.index(cell)], text
             if "text" in self.kinds:
                 self.obstacle = lines[cells.index(cell)], cell
                 return
-
-    def _is_gap(self, text: str) -> bool:
-        """An ID such as NA is a name, and by default stays in its property."""
-        is_name = self.infers and self.is_cautious and self.column.role == "id" and bool(text)
-        return text in NULL_MARKERS and not is_name
 
     def _add_plain_numbers(self, texts: dict[str, None]) -> bool:
         """Survey many values at once, if they can show nothing new but their type."""

@@ -10,22 +10,23 @@ The label has the property as text  The column stays text, except under ``--infe
 The label has it as numbers         Each value that is a number becomes one, also in an :ID column
                                     or a key of ``--update`` that states no type.
 The label has it as booleans        Each true, false, yes or no becomes one.
+A unique index makes it a key       Like a key of the command, it needs plain integers.
 ==================================  ==============================================================
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import orjson
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.ledger import Begun, Ledger
-from kotoba_server.importer.model.columns import BOOL_OR_TEXT, NUMBER_OR_TEXT, Column
+from kotoba_server.importer.model.columns import BOOL_OR_TEXT, Column
 from kotoba_server.importer.model.headers import is_typed
-from kotoba_server.importer.model.sources import Kind, Source
+from kotoba_server.importer.model.sources import Evidence, Kind, Precedent, Source
 from kotoba_server.importer.planning.derived import (
     Identified,
     Input,
@@ -34,8 +35,9 @@ from kotoba_server.importer.planning.derived import (
     title_of,
 )
 from kotoba_server.importer.planning.inference import declared_precedents
+from kotoba_server.importer.planning.merge_keys import MergeKeys
 from kotoba_server.importer.planning.missing_nodes import MissingNodes
-from kotoba_server.importer.planning.precedents import Precedent, following, precedent_in
+from kotoba_server.importer.planning.precedents import following, precedent_in
 from kotoba_server.importer.planning.samples import (
     labels_of,
     named_columns,
@@ -63,16 +65,17 @@ class SettledTypes:
         self,
         graph: GraphChecks | None,
         ledger: Ledger,
-        node_keys: Mapping[str, Sequence[Column]],
+        keys: MergeKeys,
         note: Callable[[str], None],
     ) -> None:
         self._graph = graph
         self._ledger = ledger
         self._note = note
-        self._node_keys = node_keys
+        self._keys = keys
         self._stored: dict[tuple[Kind, str, str], list[Any]] = {
-            ("nodes", label, str(column.name)): ["0"]
-            for label, columns in node_keys.items()
+            (kind, label, str(column.name)): ["0"]
+            for kind in get_args(Kind)
+            for label, columns in keys.of(kind).items()
             for column in columns
             if column.kind == "string"
         }
@@ -119,30 +122,32 @@ class SettledTypes:
         settled = []
         for source, record in files:
             if record is None or (record.types is None and source.options.infer_types):
-                settled.append(await self._following_graph(self._with_untyped_ids(source)))
+                settled.append(await self._following_graph(self._with_keys(source)))
             elif record.types is None:
-                as_text = replace(source, inferred={}, hints=())
+                as_text = replace(source, inferred={}, advice=())
                 settled.append(self._noted(source, as_text, _RESUMED))
             else:
-                settled.append(self._as_recorded(self._with_untyped_ids(source), record.types))
+                settled.append(self._as_recorded(self._with_keys(source), record.types))
         return settled
 
-    def _with_untyped_ids(self, source: Source) -> Source:
-        """Let the IDs and keys of a typed header follow the graph, unless they state a type."""
-        is_node_table = source.kind == "nodes" and source.format == "csv"
-        if self._graph is None or not is_node_table or not _infers_ids(source):
+    def _with_keys(self, source: Source) -> Source:
+        """Mark the keys of ``--update``. Under a typed header, let them and the IDs follow the
+        graph, unless they state a type.
+        """
+        has_keys = bool(self._keys.of(source.kind))
+        if self._graph is None or not (has_keys or source.kind == "nodes"):
             return source
-        sample = sample_of(source)
-        labels = labels_of(source, sample) if self._node_keys else ()
-        keys = {key.name for label in labels for key in self._node_keys.get(label, ())}
-        ids = {
-            field.key: column
-            for field, column in named_columns(source, sample)
-            if sample.is_text
-            and column.kind is None
-            and (column.role == "id" or column.name in keys)
-        }
-        return replace(source, inferred={**ids, **source.inferred})
+        columns = dict(source.inferred)
+        labels = source.row_labels
+        if source.format == "csv" and source.options.infer_types is None:
+            sample = sample_of(source)
+            labels = labels or (labels_of(source, sample) if has_keys else labels)
+            named = named_columns(source, sample) if sample.is_text else ()
+            columns |= {field.key: column for field, column in named if column.kind is None}
+        names = self._keys.names(source.kind, labels)
+        marked = {key: replace(one, is_merge_key=one.name in names) for key, one in columns.items()}
+        keys = {key: column for key, column in marked.items() if column.is_key}
+        return replace(source, inferred={**source.inferred, **keys})
 
     def _as_recorded(self, source: Source, types: str) -> Source:
         chosen = orjson.loads(types)
@@ -164,16 +169,21 @@ class SettledTypes:
 
     async def _following_graph(self, source: Source) -> Source:
         names = {str(column.name) for column in source.inferred.values()}
+        keys = {str(column.name) for column in source.inferred.values() if column.is_key}
         labels = source.row_labels or (labels_of(source, sample_of(source)) if names else ())
-        stored = await self._precedents(source.kind, labels, names)
-        inferred = {
-            key: following(source, key, stored.get(str(column.name)))
-            for key, column in source.inferred.items()
-        }
-        return self._noted(source, replace(source, inferred=inferred), "the graph has that type")
+        stored = await self._precedents(source.kind, labels, names, keys)
+        inferred, unstored = {}, {}
+        for key, column in source.inferred.items():
+            precedent, evidence = stored.get(str(column.name)), source.evidence.get(key, Evidence())
+            inferred[key] = following(column, evidence, precedent, source.options)
+            if precedent is None:
+                unstored[key] = inferred[key]
+        keyed = replace(source, inferred={**source.inferred, **unstored})
+        self._noted(source, keyed, "only plain integers are inferred in a key")
+        return self._noted(keyed, replace(source, inferred=inferred), "the graph has that type")
 
     async def _precedents(
-        self, kind: Kind, labels: Iterable[str], names: set[str]
+        self, kind: Kind, labels: Iterable[str], names: set[str], keys: set[str]
     ) -> dict[str, Precedent | None]:
         values = defaultdict[str, list[Any]](list)
         for label in sorted(labels)[:_LABELS_MAX]:
@@ -185,10 +195,10 @@ class SettledTypes:
                 values[name] += self._stored.setdefault(
                     (kind, label, name), (found or {}).get(name, [])
                 )
-        return {name: precedent_in(own) for name, own in values.items()}
+        return {name: precedent_in(own, is_key=name in keys) for name, own in values.items()}
 
     def _noted(self, planned: Source, settled: Source, why: str) -> Source:
-        """Tell the user of the types that differ from the printed plan, and drop their hints."""
+        """Tell the user of the types that differ from the printed plan."""
         changes = defaultdict[str, list[str]](list)
         for key, column in planned.inferred.items():
             kind = settled.inferred[key].kind if key in settled.inferred else None
@@ -198,10 +208,7 @@ class SettledTypes:
             self._note(
                 f"{title_of(planned)}: importing {', '.join(names)} as {kind}, because {why}"
             )
-        followed = (*changes[NUMBER_OR_TEXT], *changes[BOOL_OR_TEXT])
-        outdated = tuple(f"{name} stayed text" for name in followed)
-        hints = tuple(hint for hint in settled.hints if not hint.startswith(outdated))
-        return replace(settled, hints=hints)
+        return settled
 
     async def _settle_ids(
         self,
@@ -215,7 +222,7 @@ class SettledTypes:
         for one in unsettled:
             precedent = _id_precedent(sources, labels[one])
             if precedent is None:
-                precedent = (await self._precedents("nodes", labels[one], {"id"}))["id"]
+                precedent = (await self._precedents("nodes", labels[one], {"id"}, {"id"}))["id"]
             if precedent is not None:
                 one.has_numbers = precedent in NUMERIC
             else:
