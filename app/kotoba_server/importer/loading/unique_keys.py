@@ -10,6 +10,7 @@ from kotoba_server.command_errors import CommandFailed
 from kotoba_server.connection.api import Api
 from kotoba_server.connection.database import program
 from kotoba_server.importer.model.columns import Column
+from kotoba_server.importer.model.notations import Notation
 from kotoba_server.importer.model.rows import EdgeRow, NodeRow
 from kotoba_server.importer.planning.derived import Input, file_of, first_rows
 from kotoba_server.importer.planning.merge_keys import Keys
@@ -61,7 +62,9 @@ async def find_keys(
     for label in _spaces_of_ends(sources) & keys.keys():
         if len(keys[label]) == 1 and keys[label][0].kind is None:
             coming = [row for _, own, rows in samples if own == label for row in rows]
-            keys[label] = [await _with_stored_type(api, label, keys[label][0], coming)]
+            notation = Notation(decimal=file_of(sources[0]).options.decimal)
+            key = replace(keys[label][0], notation=notation)
+            keys[label] = [await _with_stored_type(api, label, key, coming)]
     return keys
 
 

@@ -3,12 +3,13 @@
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
-from typing import Final
+from typing import Any, Final
 
 from kotoba_server.importer.ledger import Ledger
 from kotoba_server.importer.ledger.names import is_cid
-from kotoba_server.importer.model.notations import WHOLE_FLOAT
-from kotoba_server.importer.model.rows import ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
+from kotoba_server.importer.model.columns import BadValue, Column, value_of
+from kotoba_server.importer.model.notations import WHOLE_FLOAT, Notation
+from kotoba_server.importer.model.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
 from kotoba_server.importer.model.sources import BadSource
 from kotoba_server.importer.planning.derived import (
     Derived,
@@ -21,7 +22,10 @@ from kotoba_server.importer.planning.derived import (
 )
 from kotoba_server.importer.planning.id_columns import other_id_column
 
-__all__ = ["MissingNodes", "missing_nodes", "require_ends"]
+__all__ = ["PLAIN_INT", "MissingNodes", "missing_nodes", "require_ends"]
+
+PLAIN_INT: Final = "plain integer or text"
+"""The type of numeric IDs without a precedent. Unlike a key, it keeps ``2.0`` apart from ``2``."""
 
 _SCAN_ROWS: Final = 5_000
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
@@ -41,8 +45,9 @@ class MissingNodes(Derived):
         self._labels = list(labels)
         self._ledger = ledger
         self._nulls = {"\\N", *file_of(edges).options.nulls}
-        self.has_numbers = _has_numeric_ids(edges)
-        """If true, an ID that is an integer is stored as one."""
+        self._notation = Notation(decimal=file_of(edges).options.decimal)
+        self.id_kind = PLAIN_INT if _has_numeric_ids(edges) else None
+        """The type of the property ``id``: ``PLAIN_INT``, that of a key, or None for text."""
 
     def convert(self, rows: Rows, numbers: FileNumbers | None) -> list[Row]:
         firsts: dict[Key, int] = {}
@@ -77,10 +82,18 @@ class MissingNodes(Derived):
         pairs = (((edge.source, edge.target)[self._end], edge.line) for edge in edges)
         return (pair for pair in pairs if not is_cid(pair[0][1]))
 
-    def _node(self, key: Key, line: int) -> NodeRow:
+    def _node(self, key: Key, line: int) -> NodeRow | BadRow:
         space, name = key
-        value = int(name) if self.has_numbers and _INTEGER.fullmatch(name) else name
+        try:
+            value = self._id_of(name)
+        except BadValue as error:
+            return BadRow(line, str(error), key)
         return NodeRow(line, key, self._labels or ([space] if space else []), {"id": value})
+
+    def _id_of(self, name: str) -> Any:
+        if self.id_kind == PLAIN_INT:
+            return int(name) if _INTEGER.fullmatch(name) else name
+        return value_of(Column("id", "id", self.id_kind, notation=self._notation), name, "")
 
 
 def _has_numeric_ids(edges: Input) -> bool:

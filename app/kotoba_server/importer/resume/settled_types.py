@@ -24,7 +24,7 @@ import orjson
 
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.importer.ledger import Begun, Ledger
-from kotoba_server.importer.model.columns import BOOL_OR_TEXT, Column
+from kotoba_server.importer.model.columns import NUMBER_OR_TEXT, Column
 from kotoba_server.importer.model.headers import is_typed
 from kotoba_server.importer.model.sources import Evidence, Kind, Precedent, Source
 from kotoba_server.importer.planning.derived import (
@@ -36,15 +36,14 @@ from kotoba_server.importer.planning.derived import (
 )
 from kotoba_server.importer.planning.inference import declared_precedents
 from kotoba_server.importer.planning.merge_keys import MergeKeys
-from kotoba_server.importer.planning.missing_nodes import MissingNodes
-from kotoba_server.importer.planning.precedents import following, precedent_in
+from kotoba_server.importer.planning.missing_nodes import PLAIN_INT, MissingNodes
+from kotoba_server.importer.planning.precedents import KEY_KINDS, following, precedent_in
 from kotoba_server.importer.planning.samples import (
     labels_of,
     named_columns,
     sample_of,
     sampled_columns,
 )
-from kotoba_server.importer.planning.surveys import NUMERIC
 from kotoba_server.importer.resume.graph_checks import GraphChecks
 
 __all__ = ["SettledTypes"]
@@ -54,6 +53,15 @@ _UNKNOWN_TYPES: Final = (
     "an earlier release began this import with --infer-types, and may have chosen other types. "
     "Finish it with the kotoba command of that release, or delete the state file and add --update"
 )
+_ID_PRECEDENTS: Final[dict[str | None, Precedent | None]] = {
+    NUMBER_OR_TEXT: "float",
+    **{
+        kind: precedent
+        for precedent, key_kind in KEY_KINDS.items()
+        for kind in (precedent, key_kind)
+    },
+}
+"""The precedent that an inferred column of each type sets, unless it is text."""
 _LABELS_MAX: Final = 100
 """The labels of one file that are looked up in the graph."""
 
@@ -98,7 +106,7 @@ class SettledTypes:
             if not isinstance(one, MissingNodes):
                 continue
             if record is not None and record.types is not None:
-                one.has_numbers = orjson.loads(record.types)
+                one.id_kind = orjson.loads(record.types)
             elif record is None and _infers_ids(file_of(one)):
                 unsettled.append(one)
         every = [one for one in inputs if isinstance(one, MissingNodes)]
@@ -223,16 +231,18 @@ class SettledTypes:
             precedent = _id_precedent(sources, labels[one])
             if precedent is None:
                 precedent = (await self._precedents("nodes", labels[one], {"id"}, {"id"}))["id"]
-            if precedent is not None:
-                one.has_numbers = precedent in NUMERIC
+            if file_of(one).options.infer_types:  # It overrules a precedent of text.
+                one.id_kind = KEY_KINDS.get(precedent, one.id_kind)
+            elif precedent is not None:
+                one.id_kind = KEY_KINDS.get(precedent)
             else:
                 peers = [other for other in every if not labels[one].isdisjoint(labels[other])]
                 may_be = all(_may_have_numeric_ends(file_of(other)) for other in peers)
-                one.has_numbers = may_be and all(map(are_integers, peers))
+                one.id_kind = PLAIN_INT if may_be and all(map(are_integers, peers)) else None
 
 
 def _infers_ids(source: Source) -> bool:
-    return source.options.infer_types is None and source.options.id_type is None
+    return source.options.infer_types is not False and source.options.id_type is None
 
 
 def _id_precedent(sources: Sequence[Source], labels: set[str]) -> Precedent | None:
@@ -241,7 +251,7 @@ def _id_precedent(sources: Sequence[Source], labels: set[str]) -> Precedent | No
         if labels.isdisjoint(labels_of(source, sample := sample_of(source))):
             continue
         if own := next((one for one in source.inferred.values() if one.name == "id"), None):
-            return "string" if own.kind in (None, "bool", BOOL_OR_TEXT) else "int"
+            return _ID_PRECEDENTS.get(own.kind, "string")
         if declared := declared_precedents([(source, sample)]).get("id"):
             return declared
     return None
@@ -265,7 +275,7 @@ def _types_of(input: Input) -> str | None:
     if file_of(input).options.infer_types is False:
         return None
     if isinstance(input, MissingNodes):
-        return orjson.dumps(input.has_numbers).decode()
+        return orjson.dumps(input.id_kind).decode()
     columns = input.inferred if isinstance(input, Source) else {}
     return orjson.dumps({key: _choice(column) for key, column in columns.items()}).decode()
 
