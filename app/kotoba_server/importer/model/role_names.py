@@ -38,7 +38,8 @@ ID_WORDS: Final = ("id", "nodeid", "vertexid")
 _ID_LIKE: Final = re.compile(
     r"(?i:(.*[\W_]|node|vertex|u{1,2})?(id|key)|name|index|node)|.*[a-z]I[dD]"
 )
-_NOUN_ID: Final = re.compile(r".*([\W_][iI]|[a-z]I)[dD]")
+_ADJECTIVE: Final = re.compile(r"(?:(?<![a-z])(?:[Uu]n|[Pp]re|[Ii]n)?(?:paid|valid)|Paid|Valid)$")
+"""A last word that ends in "id" by chance."""
 LABEL_WORDS: Final = ("labels", "label", "nodetype", "entitytype", "type")
 
 _ENDS: Final = (
@@ -102,8 +103,8 @@ def word_of(name: str) -> str:
 
 
 def may_be_plain_id(name: str) -> bool:
-    """Test whether a column such as ``id``, ``person_id`` or ``personId`` is some label's id."""
-    return word_of(name) in ID_WORDS or _NOUN_ID.fullmatch(name) is not None
+    """Test whether a column such as ``id``, ``person_id`` or ``personid`` is some label's id."""
+    return word_of(name).endswith("id") and _ADJECTIVE.search(name) is None
 
 
 def is_id_like(name: str) -> bool:

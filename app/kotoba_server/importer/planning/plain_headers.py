@@ -25,6 +25,7 @@ from kotoba_server.importer.model.role_names import (
     RARE_END_PAIRS,
     Pair,
     end_pairs,
+    may_be_plain_id,
     type_word,
     word_of,
 )
@@ -186,7 +187,7 @@ def _find_id(file: _File) -> None:
         file.id, file.space = declared[0], declared[0].column.space
         return
     found = file.named(*ID_WORDS, *(f"{noun}id" for noun in nouns_of(file.source)))
-    if found is None or found.column.is_list:
+    if found is None or found.column.is_list or not may_be_plain_id(str(found.column.name)):
         return
     name = found.field.text.strip()
     if file.source.columns.get(name) == name:  # `--map id=id` keeps a mere property

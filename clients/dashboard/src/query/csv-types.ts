@@ -10,7 +10,9 @@ type Rows = readonly (readonly unknown[])[];
 
 const PLAIN_NAME = /^[\p{L}\p{N}_][^:|\0-\x1f]*(?<!\s)$/u;
 /** A name that an import may take for the id, which it infers only from integers. */
-const ID_NAME = [/^[\W_]*(?:node|vertex)?[\W_]*id[\W_]*$|[\W_]id$/i, /[a-z]I[dD]$/];
+const ID_NAME = /i[\W_]*d[\W_]*$/i;
+/** A last word that ends in "id" by chance. */
+const ADJECTIVE = /(?:(?<![a-z])(?:[Uu]n|[Pp]re|[Ii]n)?(?:paid|valid)|Paid|Valid)$/;
 /** Text that an import would drop or trim, or that a spreadsheet would run as a formula. */
 const FRAGILE = /^(?:$|[\s=+\-@＝＋－＠])/;
 /** Text that an import may take for a number, a boolean or a missing value. */
@@ -80,7 +82,7 @@ function kindOf(value: unknown): string {
 
 /** Inference takes whole floats beside gaps for integers, and extreme ones for codes. */
 function needsType(name: string, kind: string, values: readonly unknown[]): boolean {
-  if (["float", "bool"].includes(kind) && ID_NAME.some((one) => one.test(name))) return true;
+  if (["float", "bool"].includes(kind) && ID_NAME.test(name) && !ADJECTIVE.test(name)) return true;
   if (kind !== "float") return !["string", "escaped", "int", "bool"].includes(kind);
   const sizes = values.filter(isNumber).map((value) => Math.abs(Number(valueText(value))));
   const isExtreme = sizes.some((size) => size !== 0 && (size < 1e-7 || size >= 1e15));
