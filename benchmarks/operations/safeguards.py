@@ -51,7 +51,7 @@ print(time.process_time() - began)
 def _run(driver: Driver, *statements: str, **parameters: int) -> None:
     with driver.session() as session:
         for statement in statements:
-            session.run(Query(statement, timeout=_TIMEOUT_S), parameters).consume()  # type: ignore[arg-type]
+            session.run(Query(statement, timeout=_TIMEOUT_S), parameters).consume()
 
 
 def measure(bin_folder: Path, count: int) -> Iterator[tuple[str, float]]:
@@ -70,7 +70,7 @@ def measure(bin_folder: Path, count: int) -> Iterator[tuple[str, float]]:
         cluster.wait_ready()
         _run(driver, *_PREPARATION, *_SEARCHES, count=count)
         for step, statement in _IN_TRANSACTIONS.items():
-            query = Query(statement, timeout=_TIMEOUT_S)  # type: ignore[arg-type]
+            query = Query(statement, timeout=_TIMEOUT_S)
             yield step, spent_on(lambda: driver.execute_query(query))  # noqa: B023
         client = [str(bin_folder / "python"), "-P", "-c", _TO_ARROW, server.url]
         yield "`to_arrow()`, several offsets", float(subprocess.check_output(client))
