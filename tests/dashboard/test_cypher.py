@@ -200,14 +200,6 @@ def test_a_download_states_the_type_of_floats_that_may_be_an_id(page, tmp_path):
         assert repr(properties(f"Person={path}")) == repr([{name: 1.5}, {name: 2.0}])
 
 
-def test_a_download_states_the_type_of_floats_that_may_be_an_id(page, tmp_path):
-    for name, kind in {"id": ":float", "personid": ":float", "paid": ""}.items():
-        run(page, f"UNWIND [1.5, 2.0] AS {name} RETURN {name}")
-        path = downloaded(page, "Table as CSV").copy(tmp_path / "people.csv")
-        assert path.read_text(encoding="utf-8-sig").splitlines()[0] == name + kind
-        assert repr(properties(f"Person={path}")) == repr([{name: 1.5}, {name: 2.0}])
-
-
 def test_a_statement_on_another_server_is_listed_and_stopped(page, cluster):
     endless = "UNWIND range(1, 100000) AS a UNWIND range(1, 100000) AS b RETURN sum(a % b)"
     page.get_by_role("link", name="Activity").click()

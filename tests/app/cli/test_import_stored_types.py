@@ -80,35 +80,6 @@ def test_an_end_that_may_be_either_of_two_numbers_creates_no_node(s):
     assert "give --decimal" in s.said
 
 
-@pytest.mark.parametrize(
-    ("label", "ends", "option", "stored", "created"),
-    [
-        ("Size", "1.5,2.5", "", 1.5, 2.5),
-        ("Weight", "1.5,2.5", "--infer-types", 1.5, 2.5),
-        ("Price", '"1,500","2,5"', "--decimal ,", 1.5, 2.5),
-        ("Seat", '"2,000",A1', "", 2000, "A1"),
-        ("Flag", "true,false", "", True, False),
-    ],
-)
-def test_an_end_is_read_like_the_keys_of_the_graph(s, label, ends, option, stored, created):
-    s.db.cypher(f"CREATE (:{label} {{id: $id}})", {"id": stored})
-    write(first=f":START_ID({label}),:END_ID({label})\n{ends}\n", again=f"from,to\n{ends}\n")
-    options = f"--update --node-key {label}=id {option}"
-    assert (
-        s.load(f"{options} --edges A=again.csv --create-missing-nodes --missing-label {label}") == 0
-    )
-    assert s.load(f"{options} --edges B=first.csv") == 0
-    assert repr(s.edges()) == repr([(stored, "A", created), (stored, "B", created)])
-    assert s.counts() == (2, 2)
-
-
-def test_an_end_that_may_be_either_of_two_numbers_creates_no_node(s):
-    write(sizes="id:float\n1.5\n", links='source,target\n1.5,2.5\n1.5,"7,000"\n')
-    options = "--nodes P=sizes.csv --edges L=links.csv --create-missing-nodes --missing-label P"
-    assert (s.load(options), s.counts(), s.edges()) == (3, (2, 1), [(1.5, "L", 2.5)])
-    assert "give --decimal" in s.said
-
-
 def test_edges_find_the_numeric_keys_that_their_own_import_writes(new):
     write(people="badge,name\n1,Ada\n2,Ben\n", knows=":START_ID(Person),:END_ID(Person)\n1,2\n")
     assert new.load(f"{FILES} --update --node-key Person=badge") == 0

@@ -77,17 +77,6 @@ def test_floats_import_unchanged_under_a_label_that_their_name_begins_with(tmp_p
     assert repr(properties(f"{label}={path}")) == repr([{name: 1.5}, {name: 2.0}])
 
 
-@pytest.mark.parametrize(
-    ("label", "header"),
-    [("Person", "personid:float"), ("Pa", "PAID:float"), ("Pa", "paid"), ("Inval", "invalid")],
-)
-def test_floats_import_unchanged_under_a_label_that_their_name_begins_with(tmp_path, label, header):
-    name = header.partition(":")[0]
-    path = saved(tmp_path / "r.csv", [name], [[1.5], [2.0]])
-    assert path.read_text().splitlines()[0] == header
-    assert repr(properties(f"{label}={path}")) == repr([{name: 1.5}, {name: 2.0}])
-
-
 def test_values_that_no_property_can_hold_import_as_json_text(tmp_path):
     path = saved(tmp_path / "r.csv", ["map", "nested"], [[{"a": 1}, [[1], [2]]]])
     assert path.read_text().startswith("map,nested\n")
