@@ -22,7 +22,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Any, Final, Literal, NamedTuple, Protocol
 
 from cluster_core.columns.primitives.arrays import Spend
 from cluster_core.columns.reads.view import GraphView
@@ -56,6 +56,8 @@ from cluster_core.scan.plan import Direction, OrderBy, Where
 from cluster_core.search.conditions import Condition
 
 __all__ = [
+    "ANY_KEY",
+    "BLIND",
     "BatchOutcome",
     "BatchWork",
     "Batching",
@@ -65,6 +67,7 @@ __all__ = [
     "Index",
     "IndexQuery",
     "IndexUse",
+    "Intent",
     "Links",
     "Of",
     "PlainMaps",
@@ -77,6 +80,20 @@ __all__ = [
 ]
 
 Of = Literal["nodes", "edges"]
+
+ANY_KEY: Final = None
+
+
+class Intent(NamedTuple):
+    """Tells a deliberate change of a hidden property from one that would destroy it by mistake."""
+
+    is_removal: bool = False
+    """True if its nulls are written out, as in ``REMOVE``, and not computed."""
+    keys_read: frozenset[str | None] = frozenset()
+    """The keys of the element that the statement has read by then, or ``ANY_KEY``."""
+
+
+BLIND: Final = Intent()
 
 
 class Search(NamedTuple):
@@ -442,7 +459,12 @@ class Writes(Protocol):
         ...
 
     def set_properties(
-        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+        self,
+        element: Element,
+        properties: Mapping[str, Value],
+        *,
+        replace: bool = False,
+        intent: Intent = BLIND,
     ) -> bool:
         """Set properties. With ``replace``, remove all others.
 

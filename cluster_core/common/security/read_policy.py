@@ -153,6 +153,11 @@ class ElementPolicy:
             scope.allows(before) and not scope.allows(after) for scope in scopes
         )
 
+    def reveals_keys(self, before: Collection[str], after: Collection[str]) -> bool:
+        """Return True if this change of a node's labels makes a hidden key readable."""
+        scopes = self._read.values()
+        return any(scope.allows(after) and not scope.allows(before) for scope in scopes)
+
     def shows_matches(self, searched: Collection[str]) -> bool | None:
         return self._for_matches(self._traverse, searched)
 

@@ -70,6 +70,10 @@ class WritePolicy:
             return all(scope.allows((name,)) for name in names)
         return scope.allows(names)
 
+    def grants_by_name(self, action: WriteAction, label: str) -> bool:
+        """Return True if a grant of ``set_label`` or ``remove_label`` names ``label``."""
+        return WriteRule(False, action, "nodes", label) in self.rules
+
     @cached_property
     def _scopes(self) -> dict[tuple[WriteAction, _Elements, str | None], Scope]:
         """The scope of a key includes the rules on all keys."""

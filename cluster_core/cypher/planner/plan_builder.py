@@ -10,6 +10,7 @@ from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.logical.demand import Demand
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
+from cluster_core.cypher.logical.key_reads import KeyReads
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import Estimates
@@ -43,6 +44,7 @@ class Statement:
     """The number of slots in a row."""
     nested: Callable[[Nested, PlanBuilder], Evaluator]
     dependencies: Dependencies
+    key_reads: KeyReads
     kinds: list[Kind]
     trail_slots: set[int]
     segment_slots: dict[int, int]

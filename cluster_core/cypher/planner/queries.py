@@ -22,6 +22,7 @@ from cluster_core.cypher.logical.demand import demand_at_end, demands_on
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
+from cluster_core.cypher.logical.key_reads import KeyReads
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser.clauses import Change, SetLabels
 from cluster_core.cypher.parser.expressions import (
@@ -179,6 +180,7 @@ def _builder(
         len(info.names),
         _nested,
         Dependencies(query, info),
+        KeyReads(query),
         info.kinds,
         info.trail_slots,
         info.segment_slots,
@@ -391,6 +393,9 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
     independence = builder.statement.dependencies.independence(changes)
     groups = updates.grouped(settings)
+    for group in groups:
+        intent = builder.statement.key_reads.intent_of([setting.change for setting in group])
+        group[0] = group[0]._replace(intent=intent)
     return updates.Settings(groups, sorted(slots), independence, builder.write_orders)
 
 

@@ -12,13 +12,13 @@ from cluster_core.common.security.write_policy import WriteAction, WritePolicy
 from cluster_core.coordinator.statements.writes.elements import Elements, is_new
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
 from cluster_core.cypher.semantics.property_values import with_float_lists
-from cluster_core.cypher.store import Of, PlainMaps
+from cluster_core.cypher.store import BLIND, Intent, Of, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import Forbidden
 from cluster_core.graph.model.blocks import present
 from cluster_core.graph.model.values import Value
 
-__all__ = ["CheckedBuffer", "Subject", "subject_of"]
+__all__ = ["CheckedBuffer", "Subject", "subject_of", "words_of"]
 
 _NAMES_CHARACTERS_MAX: Final = 256
 
@@ -46,7 +46,9 @@ class CheckedBuffer(WriteBuffer):
 
     def require(self, action: WriteAction, subject: Subject, key: str | None = None) -> None:
         if not self._policy.allows(action, *subject, key):
-            raise Forbidden(_refusal(action, subject, key))
+            raise Forbidden(
+                f"Permission denied: {words_of(action, subject, key)} is not allowed for your user"
+            )
 
     def _may_set(self, subjects: Iterable[Subject], keys: Collection[str]) -> bool:
         allows = self._policy.allows
@@ -87,7 +89,12 @@ class CheckedBuffer(WriteBuffer):
     # Updates.
 
     def set_properties(
-        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+        self,
+        element: Element,
+        properties: Mapping[str, Value],
+        *,
+        replace: bool = False,
+        intent: Intent = BLIND,
     ) -> bool:
         """An unchanged value needs no privilege, so that a program can save a whole object."""
         current, subject = element.current_properties(), subject_of(element)
@@ -125,7 +132,8 @@ class CheckedBuffer(WriteBuffer):
         super().delete(element, detached=detached)
 
 
-def _refusal(action: WriteAction, subject: Subject, key: str | None) -> str:
+def words_of(action: WriteAction, subject: Subject, key: str | None = None) -> str:
+    """Name the privilege that a change needs."""
     names = "".join(f":{name}" for name in subject.names)[:_NAMES_CHARACTERS_MAX]
     privilege = action.replace("_", " ").upper()
     if key is not None:
@@ -136,4 +144,4 @@ def _refusal(action: WriteAction, subject: Subject, key: str | None) -> str:
         privilege += f" on a {names} relationship"
     else:
         privilege += f" on a {names} node" if names else " on a node without labels"
-    return f"Permission denied: {privilege} is not allowed for your user"
+    return privilege

@@ -13,6 +13,12 @@ In            Has                       Serves
 A statement changes only the first, and its end merges those changes into the second. The mask is
 fixed while it runs, since the planner assumes that a change of labels leaves properties alone:
 ``SET n:Employee, n.salary = n.salary + 1`` must not read null. The next statement gets a new mask.
+
+Two changes are refused although ``WRITE`` covers them. Neither refusal depends on hidden data:
+
+- An assignment to a hidden key, if its value is a computed null, or if the statement has read that
+  key. The key has read as null, so the assignment would destroy it by mistake.
+- A change of labels that reveals a property, unless a grant names the label.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -20,7 +26,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduling.time_slice import in_slices
-from cluster_core.common.security.write_policy import WritePolicy
+from cluster_core.common.security.write_policy import WriteAction, WritePolicy
 from cluster_core.coordinator.statements.reads.restricted_reader import (
     RECORDS_AT_A_TIME,
     RestrictedReader,
@@ -30,11 +36,13 @@ from cluster_core.coordinator.statements.writes.checked_buffer import (
     CheckedBuffer,
     Subject,
     subject_of,
+    words_of,
 )
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of, is_new
 from cluster_core.coordinator.statements.writes.write_buffer import State, differences, state_of
-from cluster_core.cypher.store import PlainMaps
+from cluster_core.cypher.store import ANY_KEY, BLIND, Intent, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import Forbidden
 from cluster_core.graph.model.blocks import present
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.requests.operations import CreateNode
@@ -78,7 +86,12 @@ class MaskedBuffer(CheckedBuffer):
     # Assignments to hidden keys.
 
     def set_properties(
-        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+        self,
+        element: Element,
+        properties: Mapping[str, Value],
+        *,
+        replace: bool = False,
+        intent: Intent = BLIND,
     ) -> bool:
         """A hidden key is always checked and counted, or the outcome would confirm a guess.
 
@@ -89,6 +102,8 @@ class MaskedBuffer(CheckedBuffer):
         blind = self._hidden_keys(element, properties)
         for key in blind:
             self.require("set_property", subject_of(element), key)
+            if not intent.is_removal:
+                _require_independent(key, properties[key], intent)
         is_costly = super().set_properties(element, properties, replace=replace)
         if blind:
             self._blind_keys.setdefault(identity_of(element), set()).update(blind)
@@ -166,9 +181,26 @@ class MaskedBuffer(CheckedBuffer):
         if blind:
             self.rewritten.add(identity)
         if type(element) is Node and type(whole) is Node and element.labels != before[0]:
+            self._require_no_disclosure(element)
             whole.labels = element.labels
             self._relabelled.append(element)
         return len(removals)
+
+    def _require_no_disclosure(self, node: Node) -> None:
+        assert node.record is not None
+        stored, labels = set(node.record.labels), set(node.current_labels())
+        changes: dict[str, WriteAction] = {
+            label: "set_label" if label in labels else "remove_label"
+            for label in sorted(stored ^ labels)
+        }
+        is_named = self._policy.grants_by_name
+        unnamed = {label: how for label, how in changes.items() if not is_named(how, label)}
+        if self._reader.policy.nodes.reveals_keys(labels ^ unnamed.keys(), labels):
+            needed = (words_of(action, Subject("nodes", (it,))) for it, action in unnamed.items())
+            raise Forbidden(
+                "Permission denied: this change of labels would reveal properties that are hidden "
+                f"from your user. It needs a grant that names the label: {' or '.join(needed)}"
+            )
 
     async def mask_again(self) -> None:
         """Apply the read policy to the nodes whose labels the previous statement has changed."""
@@ -201,6 +233,14 @@ class MaskedBuffer(CheckedBuffer):
                     whole.labels = labels
                 if not was_rewritten:
                     self.rewritten.discard(identity)
+
+
+def _require_independent(key: str, value: Value, intent: Intent) -> None:
+    if value is None or not intent.keys_read.isdisjoint((key, ANY_KEY)):
+        raise Forbidden(
+            f"Permission denied: `{key[:100]}` is hidden from your user and reads as null, so this "
+            "assignment would erase it. Leave the key out, set it without reading it, or REMOVE it"
+        )
 
 
 def _unloaded_copy(element: Element) -> Element:

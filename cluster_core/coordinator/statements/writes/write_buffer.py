@@ -23,7 +23,7 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.semantics.property_values import are_short, with_float_lists
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import Links, PlainMaps
+from cluster_core.cypher.store import BLIND, Intent, Links, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, RequestError, TooLarge
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, usage_of
@@ -260,7 +260,12 @@ class WriteBuffer:
         return True
 
     def set_properties(
-        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+        self,
+        element: Element,
+        properties: Mapping[str, Value],
+        *,
+        replace: bool = False,
+        intent: Intent = BLIND,
     ) -> bool:
         return self._assign(element, with_float_lists(properties), replace=replace)
 

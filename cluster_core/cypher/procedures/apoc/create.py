@@ -10,7 +10,7 @@ from cluster_core.cypher.functions.apoc.virtual import virtual_node, virtual_rel
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.semantics.coercion import coerced
-from cluster_core.cypher.store import Of
+from cluster_core.cypher.store import BLIND, Intent, Of
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 
 __all__ = ["TABLE"]
@@ -66,13 +66,15 @@ async def _label(call: Invocation, nodes: Datum, labels: Datum, *, how: str) -> 
         yield [[node]]
 
 
-async def _set_all(of: Of, call: Invocation, elements: Datum, keys: Datum, values: Datum) -> Pages:
+async def _set_all(
+    of: Of, call: Invocation, elements: Datum, keys: Datum, values: Datum, intent: Intent = BLIND
+) -> Pages:
     names, values = strings(keys, "keys"), values or []
     if len(names) != len(values):
         raise argument_error("`keys` and `values` must have the same length")
     for element in await elements_of(call, of, elements):
         properties = await storable(call, dict(zip(names, values, strict=True)))
-        call.store.set_properties(element, properties)
+        call.store.set_properties(element, properties, intent=intent)
         yield [[element]]
 
 
@@ -81,7 +83,7 @@ def _set_one(of: Of, call: Invocation, elements: Datum, key: Datum, value: Datum
 
 
 def _remove(of: Of, call: Invocation, elements: Datum, keys: Datum) -> Pages:
-    return _set_all(of, call, elements, keys, [None] * len(keys or ()))
+    return _set_all(of, call, elements, keys, [None] * len(keys or ()), Intent(is_removal=True))
 
 
 async def _set_vector(call: Invocation, element: Datum, key: Datum, vector: Datum) -> Records:

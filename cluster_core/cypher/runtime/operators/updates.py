@@ -38,6 +38,7 @@ from cluster_core.cypher.runtime.pipeline import (
 )
 from cluster_core.cypher.semantics.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.semantics.property_values import are_short, equals_nothing, stored
+from cluster_core.cypher.store import BLIND, Intent
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.float_lists import is_vector
@@ -172,6 +173,8 @@ class Setting(NamedTuple):
     key: Evaluator | str | None
     value: Evaluator | None
     """For labels, the list of the dynamic ones."""
+    intent: Intent = BLIND
+    """In the first item of a group, that of the whole group."""
 
 
 def grouped(settings: list[Setting]) -> list[list[Setting]]:
@@ -259,7 +262,7 @@ class Settings:
 
 async def _evaluated(group: list[Setting], run: ExecutionContext, rows: Rows) -> list[Datum] | None:
     """Return the map that each row assigns, or None if some row needs the checks of its own."""
-    change, subject, _, value = group[0]
+    change, subject, _, value, _ = group[0]
     if isinstance(change, SetProperty):
         keys, values = [it.key for it in group], [it.value for it in group]
         if len(group) > _KEYS_MAX or None in values or set(map(type, keys)) != {str}:
@@ -319,14 +322,14 @@ async def _set(
         properties = order.properties(run, row, subject, given, replaces=replaces)
         maps = subject.current_properties(), given, properties
         order.count_write(run, row, subject, maps, replaces=replaces)
-    if run.store.set_properties(subject, properties, replace=replaces):
+    if run.store.set_properties(subject, properties, replace=replaces, intent=first.intent):
         run.work += size_of(subject) // 128
 
 
 async def _assigned(group: list[Setting], run: ExecutionContext, row: Row) -> dict[str, Value]:
     """Evaluate property assignments without writing. The last value for a key wins."""
     properties: dict[str, Value] = {}
-    for change, _, name, evaluator in group:
+    for change, _, name, evaluator, _ in group:
         assert name is not None
         try:
             value = None if evaluator is None else await evaluator.value(run, row)

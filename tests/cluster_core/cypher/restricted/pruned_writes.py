@@ -6,6 +6,7 @@ each statement, a second server gets the visible part, and runs the statement as
 The hidden part is then put back. The rules are evaluated a second time, naively.
 """
 
+import re
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import count
@@ -85,6 +86,12 @@ def forbidding(*denials):
     return WritePolicy(ALL_WRITES | {WriteRule(True, *denial) for denial in denials})
 
 
+def naming(label):
+    """Return a write policy that also grants the changes of ``label`` by its name."""
+    named = {WriteRule(False, action, "nodes", label) for action in ("set_label", "remove_label")}
+    return WritePolicy(ALL_WRITES | named)
+
+
 def writer_of(policy, write_policy=None):
     client = client_of(policy)
     privileges = {"*": frozenset({"access"} if policy else {"access", "read"})}
@@ -134,6 +141,11 @@ def _random_statement(random):
     for name, values in choices.items():
         text = text.replace(f"<{name}>", random.choice(values))
     return text, {key} if "<key>" in write else set()
+
+
+def _reads(text, key):
+    pattern, _, _ = text.partition(" WITH ")
+    return f"{{{key}:" in pattern or re.search(rf"e\.{key} (?!=)|[{{ ]\.{key}\b", text) is not None
 
 
 async def _store(run, graph):
@@ -212,9 +224,36 @@ class Model:
                 if is_blind or old.properties.get(key) != new.properties.get(key):
                     yield "set_property", new.of, new.names, key
 
-    def apply(self, after, assigned):
+    def _reveals(self, k, labels):
+        """True if changes of labels that no grant names make a key of a stored node readable."""
+        stored, named = {*self._initial[k].names}, {*self._initial[k].names}
+        for label in stored ^ {*labels}:
+            action = "set_label" if label in labels else "remove_label"
+            if WriteRule(False, action, "nodes", label) in self._write_policy.rules:
+                named ^= {label}
+        return any(
+            allows(self._policy, "read", "nodes", labels, key)
+            > allows(self._policy, "read", "nodes", named, key)
+            for key in KEYS
+        )
+
+    def _erases(self, after, assigned, text):
+        """True if a hidden key gets a computed null, or a value after it was read."""
+        before, head = self.pruned(), text.partition(" RETURN ")[0]
+        return "REMOVE" not in head and any(
+            key not in after[k].properties or ("doIt" not in head and _reads(head, key))
+            for k, key in assigned
+            if k in self._initial and key not in before[k].properties
+            if not allows(self._policy, "read", before[k].of, before[k].names, key)
+        )
+
+    def apply(self, after, assigned, text):
         """Take ``after`` as the visible part. Return the errors that must prevent that."""
         is_allowed = all(allows(self._write_policy, *need) for need in self._needs(after, assigned))
+        stored = after.keys() & self._initial.keys()
+        relabelled = (k for k in stored if {*after[k].names} != {*self.graph[k].names})
+        is_allowed &= not any(self._reveals(k, after[k].names) for k in relabelled)
+        is_allowed &= not self._erases(after, assigned, text)
         graph = {k: item for k, item in self.graph.items() if not self._is_visible(k)}
         for k, item in after.items():
             hidden = self._part(k, readable=False) if k in self.graph else {}
@@ -254,7 +293,7 @@ async def _compare_statement(run, reference, model, random, fresh):
     try:
         expected = await copy.run(text, parameters)
         assigned = {(row[0], key) for row in expected.rows for key in keys}
-        errors = model.apply(await _load(copy.run), assigned)
+        errors = model.apply(await _load(copy.run), assigned, text)
     except StillConnected:
         errors = [StillConnected, Forbidden]
     copy.rollback()

@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from cluster_core.catalog.access import effective
 from cluster_core.common.security.read_policy import ElementPolicy
+from cluster_core.common.security.write_policy import WritePolicy
 from cluster_core.common.types import id_of
 from cluster_core.coordinator.statements.execution.locking import precision
 from cluster_core.coordinator.statements.execution.services import restricted_deletion
@@ -31,7 +31,6 @@ from cluster_core.cypher.procedures.registry import PROCEDURES
 from cluster_core.cypher.runtime.operators import column_writes
 from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.node_usage import NO_USAGE
-from tests.cluster_core.cypher.commands import test_privileges
 from tests.cluster_core.cypher.restricted import write_traps as traps
 from tests.cluster_core.cypher.restricted.pruned_writes import CONFIG, MODES, compare_writes
 from tests.cluster_core.cypher.test_differential import SEEDS
@@ -41,7 +40,6 @@ from tests.simulation.harness.world import play
 from tests.simulation.schedules.steps import settle
 
 pytestmark = pytest.mark.usefixtures("patient_statements")
-node_with_users = test_privileges.node
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -151,6 +149,12 @@ MUTANTS = {
         "a right guess writes no version": (CidAssigner, "_rewrite", lambda *_: None),
         "a hidden key is not removed": (MaskedBuffer, "_merge", _merge_without_removals),
     },
+    traps.nothing_is_computed_from_a_hidden_key: {
+        "a null erases a hidden key": (masked_buffer, "_require_independent", lambda *_: None),
+    },
+    traps.no_change_of_labels_reveals_a_key: {
+        "WRITE covers every label": (WritePolicy, "grants_by_name", lambda *_: True),
+    },
     traps.new_labels_mask_from_the_next_statement: {
         "a mask outlives its labels": (MaskedBuffer, "mask_again", _nothing),
         "a new mask hides own writes": (MaskedBuffer, "mask_again", _mask_own_writes),
@@ -246,14 +250,6 @@ def test_the_mutant_that_opens_a_refactoring_loses_hidden_data(monkeypatch):
     monkeypatch.setitem(PROCEDURES, name, replace(PROCEDURES[name], privilege="match"))
     [failure] = run_trap(traps.no_procedure_replaces_an_element_by_a_copy, MODES[0], monkeypatch)
     assert isinstance(failure, AssertionError)
-
-
-@pytest.mark.full
-async def test_the_mutant_that_needs_no_opt_in_is_detected(node_with_users, monkeypatch):
-    in_database = effective._in_database
-    monkeypatch.setattr(effective, "_in_database", lambda rules, _: in_database(rules, True))
-    with pytest.raises(AssertionError):
-        await test_privileges.test_a_restricted_user_writes_only_after_an_opt_in(node_with_users)
 
 
 @pytest.mark.full

@@ -28,7 +28,13 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.requests.operations import CreateNode
 from tests.cluster_core.cypher.restricted.pruned_copy import denying
-from tests.cluster_core.cypher.restricted.pruned_writes import MODES, forbidding, session, writer_of
+from tests.cluster_core.cypher.restricted.pruned_writes import (
+    MODES,
+    forbidding,
+    naming,
+    session,
+    writer_of,
+)
 
 POLICY = denying(
     ("read", "nodes", "Employee", "salary"),
@@ -127,7 +133,7 @@ async def a_large_statement_keeps_them_too(office):
         "UNWIND range(1, 600) AS i CREATE (:Employee:Temp {i: i, salary: [i], pin: i})"
     )
     with patch.object(restricted_reader, "ORIGINAL_VALUES_MAX", 100), cheap_cache():
-        await office.clerk("MATCH (n:Temp) SET n = {j: n.i}", "MATCH (n:Temp) SET n += {pin: null}")
+        await office.clerk("MATCH (n:Temp) SET n = {j: n.i}", "MATCH (n:Temp) REMOVE n.pin")
     kept = "MATCH (n:Temp) WHERE properties(n) = {j: n.j, salary: [n.j]} RETURN count(n)"
     assert await office.admin(kept) == [[600]]
 
@@ -161,6 +167,51 @@ async def a_guess_is_never_confirmed(office):
 
 
 @trap()
+async def nothing_is_computed_from_a_hidden_key(office):
+    for change in (
+        "SET a.salary = a.salary + 1",
+        "SET a.x = 1, a.salary = coalesce(a.salary, 0) + 1",
+        "WITH a, coalesce(a.salary, 0) AS old SET a.salary = old + 1",
+        "WITH a AS b, coalesce(a.salary, 0) AS old SET b.salary = old + 1",
+        "WHERE a.salary IS NULL SET a.salary = 0",
+        "SET a += {name: a.name, salary: a.salary}",
+        "SET a = {name: a.name, salary: coalesce(a['salary'], 0)}",
+        "UNWIND ['salary'] AS key SET a[key] = coalesce(a[key], 0)",
+        "FOREACH (raise IN [1] | SET a.salary = coalesce(a.salary, 0) + raise)",
+        "CALL (a) { SET a.salary = coalesce(a.salary, 0) + 1 }",
+        "MERGE (b:Employee {name: 'Ada'}) ON MATCH SET b.salary = coalesce(b.salary, 0) + 1",
+        "CALL apoc.create.setProperty(a, 'salary', a.salary + 1) YIELD node RETURN 1",
+        "MATCH (a)-[r]->() SET r.pin = coalesce(r.pin, 0) + 1",
+        "SET a.pin = a.pin + 1",  # the refusal does not tell that it has none
+    ):
+        refusal = await office.refused(Forbidden, f"{ADA} {change}")
+        assert "would erase it" in refusal.detail, change
+    assert await office.admin(f"{ADA}-[r]->() RETURN a.salary, r.pin") == [[7001, 7002]]
+    await office.clerk(
+        f"{ADA} {BOB} SET b.salary = b.salary + 1 SET a.salary = b.salary RETURN a.salary",
+        f"{ADA} CALL apoc.create.removeProperties(a, ['pin']) YIELD node RETURN 1",
+    )
+    assert await office.admin(f"{ADA} RETURN a.salary") == [[3]]
+
+
+@trap()
+async def no_change_of_labels_reveals_a_key(office):
+    for change in (
+        "REMOVE a:Employee",
+        "CALL apoc.create.setLabels(a, ['Person']) YIELD node RETURN 1",
+    ):
+        refusal = await office.refused(Forbidden, f"{ADA} {change}")
+        assert refusal.detail.endswith("names the label: REMOVE LABEL Employee")
+    await office.clerk(f"{ADA} {BOB} REMOVE a:Employee SET a:Employee:Boss, b:Employee")
+    grants = [("traverse", "nodes"), ("read", "nodes", "Public"), ("read", "nodes", None, "name")]
+    policy = ReadPolicy(frozenset(ReadRule(False, *rule) for rule in grants))
+    office.client = writer_of(policy)
+    await office.refused(Forbidden, f"{ADA} SET a:Public")
+    office.client = writer_of(policy, naming("Public"))
+    assert (await office.clerk(f"{ADA} SET a:Public", f"{ADA} RETURN a.salary")).rows == [[7001]]
+
+
+@trap()
 async def a_stale_catalog_confirms_no_guess(office):
     """A leader refuses a write set that lacks a new index, and operations skip an empty update."""
     build = write_sets.WriteSetBuilder
@@ -180,6 +231,7 @@ async def a_stale_catalog_confirms_no_guess(office):
 
 @trap(MODES[1:])
 async def new_labels_mask_from_the_next_statement(office):
+    office.client = writer_of(POLICY, naming("Employee"))
     async with session(office.node, office.mode, office.client) as run:
         await run(f"{ADA} {BOB} REMOVE a:Employee SET b:Employee, b.pin = b.salary + 1")
         result = await run("MATCH (n) RETURN n.salary, n.pin ORDER BY n.name")
@@ -375,6 +427,7 @@ async def concurrent_increments_are_all_kept(office):
 
 @trap(["read-committed"])
 async def an_undone_statement_leaves_nothing(office):
+    office.client = writer_of(POLICY, naming("Employee"))
     merge, rivals = MaskedBuffer.merge_statement, [f"{BOB} SET b.salary = 3, b.pin = 4"]
 
     async def overtaken(buffer):

@@ -17,7 +17,7 @@ from cluster_core.coordinator.statements.writes.masked_buffer import MaskedBuffe
 from cluster_core.coordinator.statements.writes.redaction import redact
 from cluster_core.coordinator.statements.writes.uniqueness import UniquenessCheck
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import PlainMaps
+from cluster_core.cypher.store import BLIND, Intent, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import KotobaError
 from cluster_core.graph.model.values import Value
@@ -35,9 +35,14 @@ class StoreWrites(StoreReads):
         return self.changes.create_relationship(type, source, target, properties)
 
     def set_properties(
-        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+        self,
+        element: Element,
+        properties: Mapping[str, Value],
+        *,
+        replace: bool = False,
+        intent: Intent = BLIND,
     ) -> bool:
-        return self.changes.set_properties(element, properties, replace=replace)
+        return self.changes.set_properties(element, properties, replace=replace, intent=intent)
 
     def create_nodes(self, labels: Iterable[str], maps: PlainMaps) -> list[Element] | None:
         return self.changes.create_nodes(labels, maps)
