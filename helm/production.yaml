@@ -5,8 +5,6 @@
 # six servers; beyond that, take twice the number of servers. The default of 64 costs more CPU.
 partitionCount: 12
 
-env:
-  # A user who may read only a part of the graph keeps its grants to write, as in Neo4j.
-  KOTOBA_NEO4J_BEHAVIOURS: restricted-writes
-  # For a program that does not retry its transactions, as with Spring or an object mapper.
-  # KOTOBA_ISOLATION: read-committed
+# For a program that does not retry its transactions, as with Spring or an object mapper.
+# env:
+#   KOTOBA_ISOLATION: read-committed

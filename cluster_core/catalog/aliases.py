@@ -17,6 +17,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.alias_switch import require_same_denials
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.credentials import (
     ALIAS_PATTERN,
@@ -50,7 +51,9 @@ class Aliases:
         meta: MetaGroup,
         credentials: CredentialTable,
         databases: Databases,
+        has_tokens: Callable[[], bool],
     ) -> None:
+        self._has_tokens = has_tokens
         self._meta = meta
         self._credentials = credentials
         self._databases = databases
@@ -58,7 +61,7 @@ class Aliases:
 
     def staged(self, credentials: CredentialTable, databases: Databases) -> Aliases:
         """Return the aliases in a transaction's own tables, which validate each change at once."""
-        view = Aliases(self._meta, credentials, databases)
+        view = Aliases(self._meta, credentials, databases, self._has_tokens)
 
         async def validator() -> Callable[[Alias], None]:
             return partial(view._validate_in, self._meta.mode())
@@ -140,15 +143,25 @@ class Aliases:
     async def _change(
         self, name: str, change: Callable[[Alias | None], Alias | None], deadline: float
     ) -> bool:
-
         def changed(_before: Credentials) -> Accounts:
-            aliases = {**self.known, name: change(self.known.get(name))}
-            kept = tuple(filter(None, aliases.values()))
+            alias = change(self.known.get(name))
+            kept = tuple(filter(None, {**self.known, name: alias}.values()))
+            self._require_same_denials(name, alias)
             if len(kept) > max(ALIASES_MAX, len(self.known)):
                 raise TooLarge(f"At most {ALIASES_MAX} aliases are allowed", limit=ALIASES_MAX)
             return replace(self._credentials.listed_accounts, aliases=kept)
 
         return await self._credentials.change_accounts(changed, deadline)
+
+    def _require_same_denials(self, name: str, alias: Alias | None) -> None:
+        accounts = self._credentials.principals(may_be_old=True).credentials.accounts
+        targets = self.target_of(name), name if alias is None else alias.target
+        try:
+            require_same_denials(accounts, name, *targets, has_tokens=self._has_tokens())
+        except InvalidRequest:
+            if alias is not None:  # a wrong name or target is the better explanation
+                self._validate_in(self._meta.mode(), alias)
+            raise
 
     # At the meta leader.
 

@@ -1,6 +1,8 @@
 """Credentials: the stored form of API keys, users, roles and aliases, and how two sets merge."""
 
+import re
 from collections.abc import Callable, Iterable
+from hashlib import sha256
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -10,6 +12,7 @@ from msgspec.structs import replace
 from cluster_core.common.security.passwords import USER_NAME_PATTERN, PasswordHash
 from cluster_core.common.security.principals import (
     ALL_DATABASES,
+    GENERATED_PREFIX,
     PRIVILEGES,
     USER_PREFIX,
     Privilege,
@@ -45,6 +48,7 @@ __all__ = [
     "Rule",
     "User",
     "UserRole",
+    "generated_role",
     "id_of",
 ]
 
@@ -116,6 +120,8 @@ class User(msgspec.Struct, array_like=True, frozen=True):
     home: Annotated[str, Meta(pattern=DATABASE_PATTERN)] | None = None
     uid: Annotated[str, Meta(max_length=128)] = ""
     """See :attr:`Principal.uid`. If it is empty, that is ``user:<name>``."""
+    is_converted: bool = False
+    """False if its grants may be dormant (``access/dormant_grants.py``)."""
 
     @property
     def effective_uid(self) -> str:
@@ -163,6 +169,8 @@ class UserRole(msgspec.Struct, array_like=True, frozen=True):
     impersonates: tuple[str, ...] = ()
     """The uids of users, so that no later namesake is covered, or ``ALL_USERS``."""
     action_rules: tuple[ActionRule, ...] = ()
+    is_converted: bool = False
+    """As in :class:`User`, for the tokens that claim this role."""
 
     def changed(
         self, privileges: Iterable[Grant | Rule | ActionRule], *, revokes: bool = False
@@ -229,8 +237,8 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     """
 
     users: Annotated[tuple[User, ...], Meta(max_length=2 * USERS_MAX)] = ()
-    roles: Annotated[tuple[UserRole, ...], Meta(max_length=2 * ROLES_MAX)] = ()
-    """The custom roles, and the built-in ones whose grants were changed."""
+    roles: Annotated[tuple[UserRole, ...], Meta(max_length=4 * ROLES_MAX + 2 * USERS_MAX)] = ()
+    """The custom and the generated roles, and the built-in ones whose grants were changed."""
     limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
     aliases: Annotated[tuple[Alias, ...], Meta(max_length=2 * ALIASES_MAX)] = ()
 
@@ -342,6 +350,12 @@ class Credentials(msgspec.Struct, array_like=True, frozen=True):
 def id_of(digest: Digest) -> str:
     """The id of the key with this SHA-256."""
     return digest[:8].hex()
+
+
+def generated_role(kind: Literal["user", "token"], name: str) -> str:
+    """Return the role that denies what was dormant for a user, or for the tokens with a role."""
+    readable = re.sub("[+@]", "_", name)[:40]
+    return f"{GENERATED_PREFIX}{kind}-{readable}-{sha256(name.encode()).hexdigest()[:8]}"
 
 
 def _key_label(key: ApiKey) -> str:

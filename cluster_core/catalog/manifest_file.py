@@ -111,6 +111,8 @@ class Extensions(Head, kw_only=True):
     expiry: dict[str, Policies] | UnsetType = UNSET
     """By database."""
     expiry_sha256: str | UnsetType = UNSET
+    converted_sha256: str | UnsetType = UNSET
+    """Covers each ``is_converted``."""
 
 
 class Part(msgspec.Struct):
@@ -139,6 +141,8 @@ def sealed(file: ManifestFile) -> ManifestFile:
     head = file.format, file.cluster, file.after, file.upto
     core = ManifestFile(*head, file.api_keys, file.accounts, file.parts)
     uids = {user.name: user.uid for user in file.accounts.users if user.uid}
+    marks = [user.is_converted for user in file.accounts.users]
+    marks += (role.is_converted for role in file.accounts.roles)
     return replace(
         file,
         sha256=hash_of(replace(core, accounts=hashed_accounts(file.accounts))),
@@ -146,6 +150,7 @@ def sealed(file: ManifestFile) -> ManifestFile:
         history_sha256=hash_of(file.history),
         uids_sha256=hash_of(uids or UNSET),
         expiry_sha256=hash_of(file.expiry),
+        converted_sha256=hash_of(marks if any(marks) else UNSET),
     )
 
 
@@ -160,9 +165,10 @@ def hashed_accounts(accounts: Accounts) -> tuple[object, ...]:
     """Return what a hash covers of ``accounts``: the shortest layout that holds all their rules."""
     users, roles = accounts.users, accounts.roles
     if accounts.aliases or any(role.action_rules for role in roles):
-        return astuple(accounts)
+        whole = _cut(users, "is_converted"), _cut(roles, "is_converted")
+        return *whole, accounts.limited_keys, accounts.aliases
     if any(role.rules or role.impersonates for role in roles):
-        return users, _cut(roles, "action_rules"), accounts.limited_keys
+        return _cut(users, "is_converted"), _cut(roles, "action_rules"), accounts.limited_keys
     return _cut(users, "uid"), _cut(roles, "rules"), accounts.limited_keys
 
 

@@ -38,6 +38,7 @@ class MetaGroup:
         self.database = router.database
         self._router = router.for_catalog()
         self._view = router
+        self.cluster_version = router.cluster_version
         self._rpc = router.rpc
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000

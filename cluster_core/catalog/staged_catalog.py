@@ -47,10 +47,9 @@ class _StagedCredentials(CredentialTable):
     async def change_accounts(
         self, change: Callable[[Credentials], Accounts], deadline: float
     ) -> bool:
-        accounts = change(self._table.credentials)
-        if accounts == self.listed_accounts:
+        table = self._table
+        if (swap := self._swap_by(change)) is None:
             return False
-        table, swap = self._table, self._swap_to(accounts)
         after = self._swapped(table, swap, await self.alias_validator())
         self._require_own(table.accounts, after.accounts)
         inert = table.inert_users if swap.inert_users is None else swap.inert_users

@@ -15,7 +15,7 @@ from cluster_core.common.security.actions import (
     SCHEMA_CHANGES,
     SCHEMA_LISTINGS,
 )
-from cluster_core.common.security.principals import Permission, Principal
+from cluster_core.common.security.principals import GENERATED_PREFIX, Permission, Principal
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.errors import Forbidden, PasswordChangeRequired
 
@@ -122,6 +122,11 @@ def _refusal(principal: Principal, privilege: Permission, database: str) -> str:
     reason = f"requires {_needed(principal, privilege, database)}, which your {holder} lacks"
     if principal.is_denied(action := "write" if privilege == "change" else privilege, database):
         reason = f"requires {ACTIONS[action].words}, which is denied to your user"
+        if generated := [role for role in principal.roles if role.startswith(GENERATED_PREFIX)]:
+            reason += (
+                ". An upgrade has denied you the grants that had no effect before it. An "
+                f"administrator lifts that with DROP ROLE `{generated[0]}`"
+            )
     elif privilege == "write" and principal.write_policy_on(database):
         reason += " without limits: it may change only a part of the graph"
     elif privilege in (*_FIRST, *SCHEMA_CHANGES) and principal.policy_on(database):

@@ -146,6 +146,8 @@ class Shared(Protocol):
     lock_metrics: LockMetrics
     expiry_metrics: ExpiryMetrics
 
+    def has_single_sign_on(self) -> bool: ...
+
 
 class Database:
     """The transactions, indexes, reads, writes, caches, feed and restores of one database."""
@@ -443,7 +445,7 @@ class Database:
             cluster_id,
             lambda: server.member_directory.place_of(server.node_id).bolt_address,
             lambda database: self.meta.for_database(database).mode().name == "open",
-            lambda: any(entry.name == "oidc_file" and entry.value for entry in server.settings()),
+            server.has_single_sign_on,
             server.database_batches,
             self.router.cluster_version,
         )

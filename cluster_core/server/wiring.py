@@ -6,6 +6,7 @@ from functools import partial
 
 from cluster_core.catalog.access.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.dormant_grants import converted
 from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.access.users import Users, initial_accounts
 from cluster_core.catalog.aliases import Aliases
@@ -185,6 +186,9 @@ class Subsystems(ABC):
         self.refusals = refusals(self.rpc)
         self._wire_housekeeping(is_ready)
 
+    def has_single_sign_on(self) -> bool:
+        return any(entry.name == "oidc_file" and entry.value for entry in self.settings())
+
     # Wiring, in the order of construction.
 
     def _wire_raft(self) -> None:
@@ -283,7 +287,11 @@ class Subsystems(ABC):
             Credentials(initial_keys(initial.admin_key), initial_accounts(initial.first_user)),
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
             initial_keys(config.keys.admin) if config.keys.admin_is_owner else (),
-            restricted_writes="restricted-writes" in config.limits.neo4j_behaviours,
+            convert=partial(
+                converted,
+                opts_in="restricted-writes" in config.limits.neo4j_behaviours,
+                has_tokens=self.has_single_sign_on,
+            ),
         )
         self.api_keys = ApiKeys(meta, self.credentials, lambda: clock.beyond(margin=0, lead=0))
         hasher = PasswordHasher(has_threads=self.search_runtime.has_threads)
@@ -375,7 +383,9 @@ class Subsystems(ABC):
         self.database_batches = DatabaseBatches(
             meta, self.placements, self.database_catalog, self.database_drops, self.credentials
         )
-        self.aliases = Aliases(meta, self.credentials, self.database_catalog)
+        self.aliases = Aliases(
+            meta, self.credentials, self.database_catalog, self.has_single_sign_on
+        )
         self.placements.on_dropped.append(self._forget_groups)
 
     def _wire_activity(self, incarnation: int) -> None:

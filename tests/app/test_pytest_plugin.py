@@ -162,14 +162,6 @@ def test_variables_keep_it_open_and_its_rows_in_order(monkeypatch):
 
 
 @pytest.mark.full
-def test_a_variable_may_name_behaviours_that_always_hold(monkeypatch):
-    monkeypatch.setenv("KOTOBA_NEO4J_BEHAVIOURS", "client-timeout-code, float-lists")
-    with closing(Servers()) as servers, servers.database() as database:
-        (row,) = database.cypher("CREATE (n {sizes: [2, 1.5]}) RETURN n.sizes AS sizes")
-        assert repr(row["sizes"]) == "[2.0, 1.5]"
-
-
-@pytest.mark.full
 def test_a_variable_shortens_the_pause_between_expiry_sweeps(monkeypatch):
     monkeypatch.setenv("KOTOBA_EXPIRY_INTERVAL_MS", "100")
     with closing(Servers()) as servers, servers.database() as database:

@@ -175,7 +175,8 @@ def _dev(
     neo4j_behaviours: Annotated[
         str,
         typer.Option(
-            help="Comma-separated opt-in behaviours of Neo4j.", envvar="KOTOBA_NEO4J_BEHAVIOURS"
+            help="For data of 0.9.0 or earlier: the value that it ran with.",
+            envvar="KOTOBA_NEO4J_BEHAVIOURS",
         ),
     ] = "",
     oidc_file: Annotated[

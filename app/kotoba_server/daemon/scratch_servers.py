@@ -39,7 +39,7 @@ _FIXED: Final = {
 }
 """No limit follows the machine's memory, so that a test has one outcome everywhere."""
 _CHOICES: Final = (
-    *("stay_open", "row_order", "neo4j_behaviours", "expiry_interval_ms"),
+    *("stay_open", "row_order", "expiry_interval_ms"),
     *("import_dir", "export_dir", "plugins_dir", "plugin_variables", "plugin_memory_bytes_max"),
 )
 """The settings that a test suite may choose by variables."""

@@ -17,6 +17,9 @@ A server with ``stay_open`` stores the users of an open cluster as *inert users*
 credentials. Only its commands and listings see them: they authenticate nobody, and reach no backup
 or standby. The first credential discards them, since anyone may have created them. Authentication
 never reads the setting, which therefore cannot open a cluster.
+
+Principals always come from converted accounts (``dormant_grants.py``). Commands and the stored
+table get the conversion only with the cluster version, since earlier servers would drop its marks.
 """
 
 import asyncio
@@ -29,12 +32,14 @@ from msgspec.structs import replace
 
 from cluster_core.catalog import journal
 from cluster_core.catalog.access.denials import Denial, denials_for_copy, denials_in, united
+from cluster_core.catalog.access.dormant_grants import marked, needs_conversion
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, ApiKey, Credentials, User
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.common.versioning.versions import V0_10_GRANTS_COUNT
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
@@ -106,7 +111,7 @@ class CredentialTable:
     """Keeps this server's copy of the table current, and changes it through the meta group.
 
     ``founded`` has the credentials given at bootstrap. ``age_ms`` returns the staleness bound of
-    the local meta replica, or None if it is unknown.
+    the local meta replica, or None if it is unknown. ``convert`` turns dormant grants into denials.
     """
 
     alias_validator: Callable[[], Awaitable[Callable[[Alias], None]]]
@@ -120,9 +125,9 @@ class CredentialTable:
         age_ms: Callable[[], int | None],
         local_keys: tuple[ApiKey, ...] = (),
         *,
-        restricted_writes: bool = False,
+        convert: Callable[[Accounts], Accounts],
     ) -> None:
-        self._restricted_writes = restricted_writes
+        self._convert = convert
         self._meta = meta
         self._trusted_s = config.trusted_ms / 1000
         self._stay_open = config.stay_open
@@ -150,7 +155,16 @@ class CredentialTable:
 
     def resolved(self, credentials: Credentials) -> Principals:
         """Return the principals of ``credentials``, under the settings of this server."""
-        return Principals(credentials, self._local_keys, restricted_writes=self._restricted_writes)
+        return Principals(self.converted(credentials), self._local_keys)
+
+    def converted(self, credentials: Credentials) -> Credentials:
+        """Return ``credentials``, which an earlier release may have written, in today's meaning."""
+        return Credentials(credentials.keys, self._convert(credentials.accounts))
+
+    @property
+    def grants_count(self) -> bool:
+        """False while a command could still make a grant dormant, or wake it."""
+        return self._meta.cluster_version() >= V0_10_GRANTS_COUNT
 
     # The local copy.
 
@@ -219,7 +233,27 @@ class CredentialTable:
             asked = loop.time()
             await self._ask_for_news(asked)
             self._enforce()
+            await self._store_conversion()
             await asyncio.sleep(max(0.0, asked + ASK_EVERY_S - loop.time()))
+
+    async def _store_conversion(self) -> None:
+        """Store the denials, so that they no longer depend on the settings of a server."""
+        replica, table = self._meta.replica, self._table
+        if not (replica and replica.is_leader and self.grants_count):
+            return
+        if needs_conversion(table.accounts):
+            accounts = self._accounts
+            try:
+                is_stored = await self.swap(Swap(table.version, accounts), within(ASK_TIMEOUT_S))
+            except KotobaError as error:
+                log.debug("dormant grants are not yet stored as denials: %s", error.detail)
+                return
+            if is_stored and (added := accounts.roles[len(table.accounts.roles) :]):
+                log.warning(
+                    "grants that were dormant are now denied by the roles %s; SHOW PRIVILEGES "
+                    "lists the denials, and DROP ROLE lifts them",
+                    ", ".join(role.name for role in added),
+                )
 
     async def _ask_for_news(self, now: float) -> None:
         age_ms = self._age_ms()
@@ -261,9 +295,13 @@ class CredentialTable:
     def listed_accounts(self) -> Accounts:
         """The accounts of the local copy, as commands and listings see them."""
         if not self.stays_open:
-            return self._table.accounts
+            return self._accounts
         inert = Credentials(accounts=Accounts(self._table.inert_users))
-        return self._table.credentials.overlaid(inert).accounts
+        return Credentials(accounts=self._accounts).overlaid(inert).accounts
+
+    @property
+    def _accounts(self) -> Accounts:
+        return (self._principals.credentials if self.grants_count else self._table).accounts
 
     @property
     def is_closed_by_user(self) -> bool:
@@ -280,13 +318,19 @@ class CredentialTable:
         """
         async with self.swapping:
             while True:
-                accounts = change(await self.read(deadline))
-                if accounts == self.listed_accounts:
+                await self.read(deadline)
+                if (swap := self._swap_by(change)) is None:
                     return False
-                if await self.swap(self._swap_to(accounts), deadline):
+                if await self.swap(swap, deadline):
                     return True
 
-    def _swap_to(self, accounts: Accounts) -> Swap:
+    def _swap_by(self, change: Callable[[Credentials], Accounts]) -> Swap | None:
+        """Return the swap that makes ``change`` to the local copy, or None if it has no effect."""
+        accounts = change(Credentials(self._table.keys, self._accounts))
+        if marked(accounts) == marked(self.listed_accounts):
+            return None
+        if self.grants_count:
+            accounts = marked(accounts)
         if self.stays_open and (accounts.users or self._table.inert_users):
             return Swap(self._table.version, replace(accounts, users=()), accounts.users)
         return Swap(self._table.version, accounts)
@@ -297,14 +341,15 @@ class CredentialTable:
         self.learn(table)
         return table is not None
 
-    @staticmethod
-    def _swapped(table: Table, swap: Swap, validate: Callable[[Alias], None] | None) -> Credentials:
+    def _swapped(
+        self, table: Table, swap: Swap, validate: Callable[[Alias], None] | None
+    ) -> Credentials:
         """Return the credentials after ``swap``, or raise the reason why it is not allowed."""
         if validate is not None:
             for alias in sorted({*swap.accounts.aliases} - {*table.accounts.aliases}):
                 validate(alias)
         after = Credentials(table.keys, swap.accounts)
-        _require_allowed(table.credentials, after)
+        _require_allowed(self.converted(table.credentials), after)
         if swap.inert_users:
             before = replace(table.accounts, users=table.inert_users)
             _require_room(before, replace(swap.accounts, users=swap.inert_users))
@@ -418,7 +463,7 @@ class CredentialTable:
         Local aliases go, since they could hide the primary's databases.
         """
         before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
-        labels = _labels_of(others)
+        labels = _labels_of(others := self.converted(others))
         own = Credentials(before.keys, replace(before.accounts, aliases=()))
         after = own.overlaid(others, dropping=lent.decode().split())
         if labels == lent and after.entries() == before.credentials.entries():

@@ -3,10 +3,10 @@
 As in Neo4j, nothing on a database counts without ``access`` to it. ``read`` and ``write`` are
 unlimited. A user with a denial, or with grants on only a part of the graph, has a policy instead.
 
-Up to release 0.7.0, a user without ``read`` could not write, and a restricted one could not manage
-the schema. An upgrade must give nobody more, so those grants stay dormant until an *opt-in*: the
-behaviour ``restricted-writes``, or any write rule finer than ``WRITE`` in that database. For the
-same reason, a grant of index or constraint management does not include the listing.
+The result is monotonic: no denial gives anything, and no grant takes anything away.
+
+A grant of index or constraint management does not include the listing. It never has, and an upgrade
+must give nobody more.
 """
 
 from collections import defaultdict
@@ -38,9 +38,9 @@ from cluster_core.common.security.write_policy import (
     WriteRule,
 )
 
-__all__ = ["Caveat", "Effective", "effective"]
+__all__ = ["FINE_WRITES", "Caveat", "Effective", "effective", "in_database", "rules_by_database"]
 
-Caveat = Literal["no access", "no read", "dormant write", "dormant schema", "restricted write"]
+Caveat = Literal["no access", "restricted write"]
 """A reason why a user's grants give less than they seem to."""
 
 _ALL_READS: Final = frozenset(
@@ -48,7 +48,7 @@ _ALL_READS: Final = frozenset(
     for of in ELEMENTS
     for rule in (ReadRule(False, "traverse", of), ReadRule(False, "read", of))
 )
-_WRITES: Final[dict[str, tuple[WriteAction, ...]]] = {
+FINE_WRITES: Final[dict[str, tuple[WriteAction, ...]]] = {
     "create_element": ("create",),
     "delete_element": ("delete",),
     "set_label": ("set_label",),
@@ -57,7 +57,6 @@ _WRITES: Final[dict[str, tuple[WriteAction, ...]]] = {
     "merge": ("create", "set_property"),
 }
 _EVERYWHERE: Final = (ALL_DATABASES, DBMS)
-_MANAGEMENT: Final = frozenset(("index", "constraint"))
 
 
 class _InDatabase(NamedTuple):
@@ -86,33 +85,19 @@ class Effective(NamedTuple):
         )
 
 
-def effective(
-    roles: Iterable[UserRole],
-    home: str,
-    *,
-    is_admin: bool = False,
-    opts_in: bool = False,
-    assumed: Iterable[UserRole] = (),
-) -> Effective:
-    """Add up ``roles``. An administrator is exempt from all denials but those to impersonate.
-
-    ``assumed`` has the denials of roles that the user may not hold. They are no opt-in.
-    """
-    scopes = {HOME_DATABASE: home, DBMS: ALL_DATABASES}
-    rules: defaultdict[str, set[ActionRule]] = defaultdict(set, {ALL_DATABASES: set()})
-    named: set[NamedRule] = set()
-    given = _all_rules(roles)
-    opted = {scopes.get(rule.database, rule.database) for rule in given if rule.action in _WRITES}
-    opts_in = opts_in or ALL_DATABASES in opted
-    for rule in given + _all_rules(assumed):
-        database = scopes.get(rule.database, rule.database)
-        if not (is_admin and rule.is_denial):
-            rules[database].add(rule)
-        if not rule.of:
-            scope = "" if database == ALL_DATABASES else database
-            named.add(NamedRule(rule.is_denial, rule.action, rule.name, scope))
+def effective(roles: Iterable[UserRole], home: str, *, is_admin: bool = False) -> Effective:
+    """Add up ``roles``. An administrator is exempt from all denials but those to impersonate."""
+    rules = rules_by_database(roles, home)
+    named = {
+        NamedRule(
+            rule.is_denial, rule.action, rule.name, "" if rule.database in _EVERYWHERE else database
+        )
+        for database, own in rules.items()
+        for rule in own
+        if not rule.of
+    }
     found = {
-        name: _in_database(own | rules[ALL_DATABASES], opts_in or name in opted)
+        name: in_database({rule for rule in own if not (is_admin and rule.is_denial)})
         for name, own in rules.items()
     }
     reads = {name: held.read_policy for name, held in found.items()}
@@ -126,11 +111,18 @@ def effective(
     )
 
 
-def _all_rules(roles: Iterable[UserRole]) -> list[ActionRule]:
-    return [part for role in roles for whole in rules_of(role) for part in expanded(whole)]
+def rules_by_database(roles: Iterable[UserRole], home: str) -> dict[str, set[ActionRule]]:
+    """Return all rules that hold in each database. ``*`` stands for those that no rule names."""
+    scopes = {HOME_DATABASE: home, DBMS: ALL_DATABASES}
+    rules: defaultdict[str, set[ActionRule]] = defaultdict(set, {ALL_DATABASES: set()})
+    for role in roles:
+        for whole in rules_of(role):
+            rules[scopes.get(whole.database, whole.database)].update(expanded(whole))
+    return {name: own | rules[ALL_DATABASES] for name, own in rules.items()}
 
 
-def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
+def in_database(rules: set[ActionRule]) -> _InDatabase:
+    """Add up the rules that hold in one database."""
     unqualified = [rule for rule in rules if not ACTIONS[rule.action].qualifier]
     granted = {rule.action for rule in unqualified if not rule.is_denial}
     denied = {name for rule in unqualified if rule.is_denial for name in DESCENDANTS[rule.action]}
@@ -143,10 +135,7 @@ def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
 
     reads = frozenset(read for rule in rules for read in _read_rules(rule))
     writes = frozenset(write for rule in rules for write in _write_rules(rule))
-    reads_all, caveat = _is_unlimited(reads, _ALL_READS), None
-    if not (reads_all or opts_in):
-        dormant = granted & ({"write", *_MANAGEMENT} if reads else {"write"})
-        granted, caveat = granted - dormant, _caveat_of(dormant, is_restricted=bool(reads))
+    reads_all = _is_unlimited(reads, _ALL_READS)
     if "write" in granted:
         writes |= ALL_WRITES
     may_change = _has_grant(writes) and "write" not in denied
@@ -156,21 +145,16 @@ def _in_database(rules: set[ActionRule], opts_in: bool) -> _InDatabase:
     held.update(["read"] * reads_all, ["write"] * writes_all)
     held.update(SCHEMA_LISTINGS if _has_grant(reads) else ())
     held.update(DESCENDANTS["token"] if may_change else ())
+    held -= denied
     # Denials alone grant no access, but they also apply to writes and to constraint validation.
     meets_data = _has_grant(reads) or may_change or (reads and held & SCHEMA_CHANGES)
     write_policy = WritePolicy(writes) if may_change and not writes_all else None
     return _InDatabase(
-        frozenset(held - denied),
+        frozenset(held),
         ReadPolicy(reads) if meets_data and not reads_all else None,
         write_policy,
-        "restricted write" if write_policy and "write" in granted else caveat,
+        "restricted write" if write_policy and "write" in granted else None,
     )
-
-
-def _caveat_of(dormant: set[str], *, is_restricted: bool) -> Caveat | None:
-    if "write" in dormant:
-        return "dormant write" if is_restricted else "no read"
-    return "dormant schema" if dormant else None
 
 
 def _has_grant(rules: Iterable[ReadRule | WriteRule]) -> bool:
@@ -191,6 +175,6 @@ def _read_rules(rule: ActionRule) -> Iterator[ReadRule]:
 
 
 def _write_rules(rule: ActionRule) -> Iterator[WriteRule]:
-    for action in _WRITES.get(rule.action, ()):
+    for action in FINE_WRITES.get(rule.action, ()):
         key = rule.key if action == "set_property" else ""
         yield WriteRule(rule.is_denial, action, rule.of or "nodes", rule.name or None, key or None)

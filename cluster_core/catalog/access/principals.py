@@ -1,6 +1,6 @@
 """Principals: resolves a key or a user, with its roles, into effective privileges."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from hmac import compare_digest
 from typing import Final
@@ -15,6 +15,7 @@ from cluster_core.catalog.credentials import (
     Role,
     User,
     UserRole,
+    generated_role,
     id_of,
 )
 from cluster_core.common.security.principals import (
@@ -48,17 +49,9 @@ class Principals:
     """An index of one version of the credentials. A user is resolved on first use.
 
     ``local_keys`` are valid at this server, although the cluster may not store them.
-    ``restricted_writes`` is the opt-in of :func:`effective`.
     """
 
-    def __init__(
-        self,
-        credentials: Credentials,
-        local_keys: Sequence[ApiKey] = (),
-        *,
-        restricted_writes: bool = False,
-    ) -> None:
-        self.restricted_writes: Final = restricted_writes
+    def __init__(self, credentials: Credentials, local_keys: Sequence[ApiKey] = ()) -> None:
         accounts = credentials.accounts
         self.credentials: Final = credentials
         self.is_open: Final = credentials.is_open and not local_keys
@@ -145,7 +138,6 @@ class Principals:
                 (self.roles[role] for role in roles if role in self.roles),
                 self.home_database(home),
                 is_admin=ADMIN in roles,
-                opts_in=self.restricted_writes,
             )
         return found
 
@@ -158,11 +150,11 @@ class Principals:
             return None
         if len(self._of_tokens) >= _TOKENS_MAX:
             self._of_tokens.clear()
-        principal = replace(self.with_roles(login.name, login.id, token.names), token=token)
+        held = _with_generated(token.names)
+        principal = replace(self.with_roles(login.name, login.id, held), token=token)
         if token.omits_groups:
-            roles, assumed = [self.roles[PUBLIC]], self._possible_denials(token)
-            found = effective(roles, DEFAULT_HOME, opts_in=self.restricted_writes, assumed=assumed)
-            principal = found.given_to(principal)
+            roles = self.roles[PUBLIC], *self._possible_denials(token)
+            principal = effective(roles, DEFAULT_HOME).given_to(principal)
         self._of_tokens[token] = principal
         return principal
 
@@ -172,7 +164,8 @@ class Principals:
         A mapped role that is missing may have been renamed, so every role then counts.
         """
         possible = token.possible
-        for name in possible if possible is not None and possible <= {*self.roles} else self.roles:
+        names = possible if possible is not None and possible <= {*self.roles} else {*self.roles}
+        for name in self.roles.keys() & _with_generated(names):
             role = self.roles[name]
             denials = (rule for rule in role.rules + role.action_rules if rule.is_denial)
             if name != PUBLIC:  # reduced, it would regain its default grants
@@ -188,6 +181,11 @@ class Principals:
             )
             principal = unprivileged.given_to(principal)
         return replace(principal, password_id=user.password.salt, uid=user.effective_uid)
+
+
+def _with_generated(claimed: Collection[str]) -> list[str]:
+    """Add the names of the generated roles that bind a token with the roles ``claimed``."""
+    return [*claimed, *(generated_role("token", name) for name in (*claimed, PUBLIC))]
 
 
 def key_principal(key: ApiKey, databases: Iterable[str] | None = None) -> Principal:

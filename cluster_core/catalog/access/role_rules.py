@@ -6,6 +6,7 @@ stored; their revocation is, as a rule with the action ``REVOKED``.
 """
 
 from collections.abc import Collection
+from itertools import product
 from typing import Final, get_args
 
 from msgspec.structs import astuple, replace
@@ -20,10 +21,10 @@ from cluster_core.catalog.credentials import (
     Rule,
     UserRole,
 )
-from cluster_core.common.security.actions import ACTIONS, EXECUTION
-from cluster_core.common.security.principals import PRIVILEGES
+from cluster_core.common.security.actions import ACTIONS, EXECUTION, LINEAGES
+from cluster_core.common.security.principals import ALL_DATABASES, PRIVILEGES
 
-__all__ = ["REVOKED", "changed", "expanded", "rules_of", "with_user_renamed"]
+__all__ = ["REVOKED", "changed", "covering", "expanded", "rules_of", "with_user_renamed"]
 
 REVOKED: Final = "revoked"
 
@@ -46,6 +47,19 @@ def rules_of(role: UserRole) -> set[ActionRule]:
     if role.name == PUBLIC:
         rules |= {grant for grant, revocation in _REVOCATIONS.items() if revocation not in rules}
     return rules.difference(_REVOCATIONS.values())
+
+
+def covering(rule: ActionRule, *, is_denial: bool) -> set[ActionRule]:
+    """Return all grants, or denials, that include ``rule``."""
+    scopes = product({rule.database, ALL_DATABASES}, {rule.name, ""}, {rule.key, ""})
+    return {
+        broader
+        for (database, name, key), action in product(scopes, LINEAGES[rule.action])
+        for broader in (
+            ActionRule(database, is_denial, action, rule.of, name, key),
+            ActionRule(database, is_denial, action),
+        )
+    }
 
 
 def expanded(rule: ActionRule) -> list[ActionRule]:

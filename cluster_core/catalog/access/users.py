@@ -15,6 +15,7 @@ from copy import copy
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
+from itertools import filterfalse
 from operator import call
 from typing import Final
 
@@ -41,6 +42,7 @@ from cluster_core.catalog.credentials import (
     Grant,
     User,
     UserRole,
+    generated_role,
 )
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.activity import ClientInfo
@@ -362,6 +364,9 @@ class Users:
             if name in draft.roles or not if_exists:
                 draft.add_role(replace(draft.role(name), name=new_name))
                 draft.remove_role(name, successor=new_name)
+                if denying := draft.roles.pop(generated_role("token", name), None):
+                    follower = generated_role("token", new_name)
+                    draft.roles[follower] = replace(denying, name=follower)
 
         return await self._change(rename, deadline)
 
@@ -428,7 +433,7 @@ class Users:
             users = {user.name: user for user in accounts.users}
             draft = _Draft(users, accounts.roles_by_name(), before.is_open)
             edit(draft)
-            roles = (role for role in draft.roles.values() if role != BUILT_IN_ROLES.get(role.name))
+            roles = filterfalse(_is_default, draft.roles.values())
             after = replace(accounts, users=tuple(draft.users.values()), roles=tuple(roles))
             if self._check is not None:
                 self._check(accounts, after)
@@ -463,6 +468,10 @@ def initial_accounts(first_user: FirstUser | None) -> Accounts:
     if first_user is None:
         return Accounts()
     return Accounts(users=(User(first_user.name, first_user.password, (ADMIN,)),))
+
+
+def _is_default(role: UserRole) -> bool:
+    return replace(role, is_converted=False) == BUILT_IN_ROLES.get(role.name)
 
 
 def _host_of(client: ClientInfo | None) -> str:

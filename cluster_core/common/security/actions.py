@@ -146,4 +146,6 @@ EXECUTION: Final = ("execute_procedure", "execute_function")
 ADMINISTRATION: Final = DESCENDANTS["dbms_actions"] - {"impersonate", *EXECUTION}
 """The management of users, roles, privileges, databases and aliases. It needs no ``access``."""
 SCHEMA_LISTINGS: Final = frozenset(("show_index", "show_constraint"))
-SCHEMA_CHANGES: Final = (DESCENDANTS["index"] | DESCENDANTS["constraint"]) - SCHEMA_LISTINGS
+SCHEMA_CHANGES: Final = frozenset(
+    ("create_index", "drop_index", "create_constraint", "drop_constraint")
+)

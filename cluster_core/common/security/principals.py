@@ -17,6 +17,7 @@ from cluster_core.common.security.write_policy import WritePolicy
 __all__ = [
     "ALL_DATABASES",
     "DEFAULT_HOME",
+    "GENERATED_PREFIX",
     "OIDC_PREFIX",
     "PRIVILEGES",
     "UNRESTRICTED",
@@ -43,6 +44,8 @@ DEFAULT_HOME: Final = "neo4j"
 """The database of a principal without a home database of its own."""
 USER_PREFIX: Final = "user:"
 OIDC_PREFIX: Final = "oidc:"
+GENERATED_PREFIX: Final = "dormant-"
+"""Begins the name of a role that denies what was dormant (``dormant_grants.py``)."""
 
 _IMPLIED: Final = {
     action: {name for name in included - SCHEMA_LISTINGS if not ACTIONS[name].qualifier}

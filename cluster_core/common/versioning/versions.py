@@ -29,6 +29,9 @@ V0_10_ALIAS_CURSORS: Final = 14
 V0_10_HELD_LOCKS: Final = 14
 """All servers have the same default of ``lock_waits``, so a difference is worth a warning."""
 
+V0_10_GRANTS_COUNT: Final = 14
+"""Dormant grants are stored as denials, and the grants of later commands count."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

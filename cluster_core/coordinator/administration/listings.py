@@ -210,7 +210,7 @@ def _of_role(role: UserRole, principals: Principals) -> Principal:
     shared = tuple(rule for rule in principals.roles[PUBLIC].action_rules if rule.database == DBMS)
     roles, is_admin = [role, UserRole(PUBLIC, action_rules=shared)], role.name == ADMIN
     home = DATABASE if role.rules else HOME_DATABASE
-    found = effective(roles, home, is_admin=is_admin, opts_in=principals.restricted_writes)
+    found = effective(roles, home, is_admin=is_admin)
     return found.given_to(Principal(role.name, "", is_admin=is_admin))
 
 

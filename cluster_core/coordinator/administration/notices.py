@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from cluster_core.catalog.access.denials import denials_in
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.access.privilege_forms import form_of_rule, impersonations
-from cluster_core.catalog.access.role_rules import rules_of
+from cluster_core.catalog.access.role_rules import covering, rules_of
 from cluster_core.catalog.credentials import (
     ADMIN,
     DBMS,
@@ -28,7 +28,7 @@ from cluster_core.common.reports.activity import SYSTEM_DATABASE
 from cluster_core.common.reports.deployment import Notice
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.security.action_policy import pattern_of
-from cluster_core.common.security.actions import ACTIONS, EXECUTION, LINEAGES
+from cluster_core.common.security.actions import ACTIONS, EXECUTION
 from cluster_core.common.security.principals import ALL_DATABASES
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.cypher.procedures.registry import PROCEDURES, user_defined_functions
@@ -36,10 +36,6 @@ from cluster_core.cypher.procedures.registry import PROCEDURES, user_defined_fun
 __all__ = ["review_accounts", "review_names", "review_rules", "review_switch"]
 
 _SHOWN_MAX: Final = 20
-_OPT_IN: Final = (
-    "unless the servers have --neo4j-behaviours=restricted-writes, or the user has a write rule "
-    "finer than WRITE"
-)
 _FINDINGS: Final[dict[str, tuple[Notice, str]]] = {
     "held": ("already assigned", "Already in effect"),
     "not held": ("not assigned", "REVOKE removes only what was given in the same words. Not given"),
@@ -52,17 +48,6 @@ _FINDINGS: Final[dict[str, tuple[Notice, str]]] = {
     "no access": (
         "surprise",
         "Grants on a database count only with ACCESS, which these users lack",
-    ),
-    "no read": ("surprise", "WRITE counts only with MATCH {*}, which these users lack"),
-    "dormant write": (
-        "lost",
-        f"A user who may read only a part of a database cannot write there, {_OPT_IN}. "
-        "These users have lost WRITE",
-    ),
-    "dormant schema": (
-        "lost",
-        f"A user who may read only a part of a database cannot manage its schema, {_OPT_IN}. "
-        "These users have lost index or constraint management",
     ),
     "restricted write": (
         "surprise",
@@ -128,7 +113,7 @@ def _of_assignment(
 ) -> Iterator[tuple[str, ActionRule]]:
     yield from product(["held"], rules & held)
     for grant in (rule for rule in rules if not rule.is_denial):
-        yield from product(["outweighed"], held & _covering(grant, is_denial=True))
+        yield from product(["outweighed"], held & covering(grant, is_denial=True))
 
 
 def _of_revocation(
@@ -138,22 +123,9 @@ def _of_revocation(
     seen, kept = {(rule.database, rule.name, rule.key) for rule in rules & held}, held - rules
     for rule in sorted(rules):
         if rule in held:
-            yield from product(["covered"], kept & _covering(rule, is_denial=rule.is_denial))
+            yield from product(["covered"], kept & covering(rule, is_denial=rule.is_denial))
         elif (rule.database, rule.name, rule.key) not in seen:
             yield "not held", rule
-
-
-def _covering(rule: ActionRule, *, is_denial: bool) -> set[ActionRule]:
-    """Return all grants, or denials, that include ``rule``."""
-    scopes = product({rule.database, ALL_DATABASES}, {rule.name, ""}, {rule.key, ""})
-    return {
-        broader
-        for (database, name, key), action in product(scopes, LINEAGES[rule.action])
-        for broader in (
-            ActionRule(database, is_denial, action, rule.of, name, key),
-            ActionRule(database, is_denial, action),
-        )
-    }
 
 
 async def review_names(
@@ -189,9 +161,9 @@ async def review_switch(request: Request, name: str, before: str, after: str) ->
 
     A name that is no alias stands for itself. Rules that name a database stay with it, so clients
     of the alias may lose them. Rules ``ON HOME`` follow the alias, so the old target loses them.
+    The switch has lifted no denial that binds anybody (``catalog/access/alias_switch.py``).
 
-    A client that may not list them learns only their number. The exception is the roles that lose
-    denials, which whoever switches must know.
+    A client that may not list the roles and users learns only their number.
     """
     if before == after:
         return
@@ -204,10 +176,8 @@ async def review_switch(request: Request, name: str, before: str, after: str) ->
         for user in accounts.users:
             if user.home == name and ADMIN not in user.roles:
                 held = {rule for role in (*user.roles, PUBLIC) for rule in rules.get(role, ())}
-                lost = _uncovered(held, HOME_DATABASE, before)
-                findings += (
-                    ("moved" if rule.is_denial else "left home", user.name) for rule in lost
-                )
+                if not all(rule.is_denial for rule in _uncovered(held, HOME_DATABASE, before)):
+                    findings.append(("left home", user.name))
                 await give_way()
         _report(request, findings, named=request.may("show_privilege", "show_user"))
 
@@ -236,7 +206,7 @@ async def _review_new_target(
     }
     sees_rules = request.may("show_privilege")
     changes: tuple[tuple[Notice, str, str, str, set[str], bool], ...] = (
-        ("surprise", "roles have denials", before, after, denied, True),
+        ("surprise", "roles have denials", before, after, denied, sees_rules),
         ("lost", "roles have grants", before, after, granted, sees_rules),
         ("lost", "roles have denials", after, before, newly_denied, sees_rules),
         ("lost", "API keys have privileges", before, after, keys, request.client.is_admin),
@@ -254,7 +224,7 @@ def _uncovered(held: set[ActionRule], scope: str, database: str) -> Iterator[Act
     """Yield the rules on ``scope`` that no rule on ``database`` or on all databases includes."""
     for rule in held:
         if rule.database == scope and held.isdisjoint(
-            _covering(replace(rule, database=database), is_denial=rule.is_denial)
+            covering(replace(rule, database=database), is_denial=rule.is_denial)
         ):
             yield rule
 

@@ -105,7 +105,7 @@ class RestorePlanner:
         parts = {name: chain.of(name).backups[-1] for name in chain.databases()}
         own = parts.pop(DEFAULT_NAME, None)
         credentials, remarks = Credentials(), list[RestoreNote]()
-        sources = _accounts_around(chain)
+        sources = self._accounts_around(chain)
         if with_keys:
             credentials, newest, remarks = await self._credentials_of(request, chain)
             await self._require_no_escape(credentials.accounts)
@@ -142,11 +142,11 @@ class RestorePlanner:
         """
         last = chain.backups[-1]
         latest, is_damaged = await BackupRepository(self._targets.open(request.target)).newest(last)
-        newest = credentials_at(latest, TIMESTAMP_MAX)
-        result = revoked(credentials_at(last, chain.as_of), newest, chain.as_of)
+        newest = self._credentials_at(latest, TIMESTAMP_MAX)
+        result = revoked(self._credentials_at(last, chain.as_of), newest, chain.as_of)
         credentials, remarks = result.credentials, list(notes.of_revocations(result, newest))
         if enclosing := _enclosing(chain):
-            before, after = (credentials_at(backup, backup.span.upto) for backup in enclosing)
+            before, after = (self._credentials_at(one, one.span.upto) for one in enclosing)
             remarks += notes.of_credentials(before, after, last.span)
         if is_damaged:
             remarks.insert(0, notes.of_damage(latest.span))
@@ -229,7 +229,7 @@ class RestorePlanner:
         )
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
         job = replace(job, archived=archived, is_unprotected=self._exposes(last))
-        sources = _accounts_around(chain)
+        sources = self._accounts_around(chain)
         if name != archived:  # retries go to the original
             job = replace(job, is_copy=True, wait_until=0)
             sources.append(self._own_credentials().accounts)
@@ -251,7 +251,7 @@ class RestorePlanner:
         as_of, source = snapshot.span.upto, snapshot.database
         chain, indexes = Chain((snapshot,), as_of), indexes_at(snapshot, as_of)
         denials, remarks = self._denials_to_add(
-            [*_accounts_around(chain), snapshot.accounts],
+            [*self._accounts_around(chain), self._credentials_at(snapshot, TIMESTAMP_MAX).accounts],
             lambda accounts: denials_for_copy(accounts, source, name),
             Credentials(),
         )
@@ -323,6 +323,14 @@ class RestorePlanner:
 
     def _exposes(self, backup: Manifest) -> bool:
         return _has_credentials(backup) and self._is_open()
+
+    def _credentials_at(self, backup: Manifest, moment: Timestamp) -> Credentials:
+        return self._credentials.converted(credentials_at(backup, moment))
+
+    def _accounts_around(self, chain: Chain) -> list[Accounts]:
+        """Return the accounts of the restored moment or, if unknown, those on both sides."""
+        backups = _enclosing(chain) or chain.backups[-1:]
+        return [self._credentials_at(backup, chain.as_of).accounts for backup in backups]
 
     def _own_credentials(self) -> Credentials:
         return self._credentials.principals(may_be_old=True).credentials
@@ -398,12 +406,6 @@ def _aliases_in(chain: Chain) -> tuple[Alias, ...]:
     aliases = credentials_at(chain.backups[-1], chain.as_of).accounts.aliases
     restored = set(chain.databases())
     return tuple(alias for alias in aliases if alias.target in restored)
-
-
-def _accounts_around(chain: Chain) -> list[Accounts]:
-    """Return the accounts of the restored moment or, if they are unknown, those on both sides."""
-    backups = _enclosing(chain) or chain.backups[-1:]
-    return [credentials_at(backup, chain.as_of).accounts for backup in backups]
 
 
 def _schema_notes(chain: Chain, name: str) -> list[RestoreNote]:

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster_core.catalog.access.principals import Principals
 from cluster_core.common.security.actions import ACTIONS, DESCENDANTS
 from cluster_core.common.security.principals import Principal, TokenRoles
 from cluster_core.common.security.write_policy import ALL_WRITES, WritePolicy
@@ -134,18 +133,16 @@ async def test_public_executes_everything_until_that_is_revoked(node):
     assert await rows_of(node, origins) == [[True]]
 
 
-async def test_a_restricted_user_writes_only_after_an_opt_in(node):
+async def test_the_grants_of_a_restricted_user_count(node):
     def held(principal):
         names = "read", "write", "change", "load", "create_index"
         return {name for name in names if principal.may(name, "neo4j")}
 
     await run(node, "GRANT ROLE architect TO ada", f"DENY {SALARY} TO own")
     await run(node, "DENY DELETE ON GRAPH other TO own")
-    assert held(user(node)) == set()
-    by_setting = Principals(principals(node).credentials, restricted_writes=True).of_user("ada")
-    assert by_setting.write_policy_on("neo4j") == WritePolicy(ALL_WRITES)
+    assert user(node).write_policy_on("neo4j") == WritePolicy(ALL_WRITES)
     await run(node, "DENY DELETE ON HOME GRAPH NODES A TO own")
-    assert held(user(node)) == held(by_setting) == {"change", "load", "create_index"}
+    assert held(user(node)) == {"change", "load", "create_index"}
     policy = user(node).write_policy_on("neo4j")
     assert [policy.allows("delete", "nodes", [label]) for label in "AB"] == [False, True]
     assert (user(node).may("write", "shop"), user(node).write_policy_on("shop")) == (True, None)
@@ -195,16 +192,9 @@ async def test_a_token_without_its_groups_has_every_possible_denial(node):
     assert not principal.may_call("execute_procedure", "db.ping")
 
 
-async def test_a_possible_denial_activates_no_dormant_write(node):
-    await run(node, "GRANT WRITE ON GRAPH * TO PUBLIC", "DENY DELETE ON GRAPH * TO own")
-    token = TokenRoles((), must_exist=False, omits_groups=True)
-    principal = principals(node).current(Principal("eve", "oidc:corp:1", token=token))
-    assert not principal.may("change", "neo4j")
-
-
 async def test_a_command_without_its_apparent_effect_notifies(node):
     for command, expected in (
-        ("GRANT WRITE ON GRAPH neo4j TO own", "01000 .*only with MATCH.*: ada"),
+        ("GRANT WRITE ON GRAPH neo4j TO own", "01000 .*now write.*: ada"),
         ("GRANT MATCH {*} ON GRAPH * TO own", None),
         ("GRANT WRITE ON GRAPH neo4j TO own, editor", "00N70 .*: GRANT WRITE [^,]* TO own"),
         ("REVOKE WRITE ON GRAPH neo4j FROM editor", r"01000 .*broader.* GRAPH \* TO editor"),
@@ -218,8 +208,8 @@ async def test_a_command_without_its_apparent_effect_notifies(node):
         ("DENY EXECUTE PROCEDURE db.*, bd.* ON DBMS TO limited", r"01000 .*: bd\.\*"),
         ("DENY READ {salary} ON HOME GRAPH NODES * TO limited", None),
         ("GRANT READ {salary} ON HOME GRAPH NODES A TO limited", "01000 .*outweighs.*"),
-        ("GRANT ROLE limited TO ada", "01000 .*restricted-writes.*lost WRITE: ada"),
-        ("DENY DELETE ON GRAPH neo4j TO limited", "01000 .*now write.*: ada"),
+        ("GRANT ROLE limited TO ada", "01000 .*now write.*: ada"),
+        ("DENY DELETE ON GRAPH neo4j TO limited", None),
         ("GRANT ROLE limited TO root", "01000 .*do not apply.*: root"),
         ("RENAME ROLE limited TO renamed", None),
         ("DROP ROLE renamed", "01000 .*no longer bound.*: ada"),

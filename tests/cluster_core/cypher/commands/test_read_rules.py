@@ -104,13 +104,14 @@ async def test_half_of_a_whole_grant_is_revoked_and_granted(node):
     assert not has_stored_rules(node)
 
 
-async def test_a_denial_leaves_only_reads_in_its_database_and_warns(node):
+async def test_a_denial_restricts_reads_and_writes_in_its_database_and_warns(node):
     await run(node, "GRANT ROLE architect TO ada", "GRANT ROLE reader TO bob")
     (warning,) = (await node.execute_cypher(f"DENY {SALARY} TO PUBLIC")).notifications
-    assert gql_status_of(warning)[1].endswith("have lost WRITE: ada.")
+    assert gql_status_of(warning)[1].endswith("only with Cypher, not with the JSON API: ada.")
     assert not (await node.execute_cypher(f"DENY {SALARY} TO own")).notifications
     ada, root = user(node), user(node, "root")
-    assert ada.privileges["neo4j"] == {"access", "show_index", "show_constraint"}
+    held = [ada.may(name, "neo4j") for name in ("read", "write", "change", "create_index")]
+    assert held == [False, False, True, True]
     assert not ada.policy_on("neo4j").nodes.shows_key(["Employee"], "salary")
     assert (ada.may("write", "shop"), ada.policy_on("shop")) == (True, None)
     assert (root.may("write", "neo4j"), root.policies) == (True, {})
@@ -175,6 +176,7 @@ async def test_rules_follow_a_role_that_is_copied_renamed_or_dropped(node):
 
 async def test_procedures_are_listed_as_executable_under_a_denial(node):
     await run(node, "GRANT ROLE editor TO ada", f"DENY {SALARY} TO editor")
+    await run(node, "DENY WRITE ON GRAPH neo4j TO editor")
     chosen = "YIELD * WHERE name IN ['db.labels', 'apoc.create.node']"
     for listing in (f"EXECUTABLE BY ada {chosen}", f"{chosen} AND 'editor' IN rolesExecution"):
         assert await rows_of(node, f"SHOW PROCEDURES {listing} RETURN name") == [["db.labels"]]

@@ -1,0 +1,80 @@
+"""Alias switch: finds the denials that a change of an alias would lift.
+
+Privileges belong to an alias's target. So after a switch, the alias's clients are no longer bound
+by the denials on the old target. Denials ``ON HOME`` follow the alias instead, and leave that
+target. Copying them would give ``ALTER ALIAS`` power over privileges, so such a switch is refused.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.catalog.access.denials import Denial, denials_in
+from cluster_core.catalog.access.effective import in_database, rules_by_database
+from cluster_core.catalog.access.privilege_forms import form_of_rule
+from cluster_core.catalog.access.role_rules import covering
+from cluster_core.catalog.credentials import (
+    ADMIN,
+    HOME_DATABASE,
+    PUBLIC,
+    Accounts,
+    ActionRule,
+    UserRole,
+)
+from cluster_core.common.security.principals import ALL_DATABASES, DEFAULT_HOME
+from cluster_core.errors import InvalidRequest
+
+__all__ = ["require_same_denials"]
+
+_SHOWN_MAX: Final = 10
+
+
+def require_same_denials(
+    accounts: Accounts, name: str, before: str, after: str, *, has_tokens: bool
+) -> None:
+    """Raise InvalidRequest if somebody gains by ``name`` standing for ``after``, not ``before``.
+
+    A name that is no alias stands for itself. With ``has_tokens``, every role may have members.
+    """
+    scopes = {denial.rule.database for denial in denials_in(accounts)}
+    if before == after or scopes.isdisjoint((before, HOME_DATABASE)):
+        return
+    known = accounts.roles_by_name()
+    targets = {alias.name: alias.target for alias in accounts.aliases}
+    holders = {(user.roles, user.home or DEFAULT_HOME) for user in accounts.users}
+    if has_tokens:  # a token may combine a role with any grants
+        holders |= {((role, "architect"), DEFAULT_HOME) for role in known}
+    missing = set[Denial]()
+    for held, home in holders:
+        roles = [known[role] for role in (*held, PUBLIC) if role in known]
+        homes = (before, after) if home == name else (targets.get(home, home),) * 2
+        for database in () if ADMIN in held else {before, after} - {name}:
+            missing.update(_lifted(roles, homes, before, database))
+    if missing:
+        commands = sorted(form_of_rule(it.rule).command(f"`{it.role}`") for it in missing)
+        more = f"; and {len(commands) - _SHOWN_MAX} more" if len(commands) > _SHOWN_MAX else ""
+        raise InvalidRequest(
+            f"Users would escape denials that they have on `{before}`. Revoke those, or first "
+            f"run: {'; '.join(commands[:_SHOWN_MAX])}{more}"
+        )
+
+
+def _lifted(
+    roles: list[UserRole], homes: tuple[str, str], source: str, database: str
+) -> Iterator[Denial]:
+    """Yield the denials in ``source`` that ``database`` lacks after the move, where they matter."""
+    after = _rules_in(database, roles, homes[1])
+    allowed = in_database(after)
+    for role in roles:
+        for rule in _rules_in(source, [role], homes[0]):
+            is_missing = rule.is_denial and after.isdisjoint(covering(rule, is_denial=True))
+            if is_missing and in_database({*after, rule}) != allowed:
+                yield Denial(role.name, rule).on(database)
+
+
+def _rules_in(database: str, roles: list[UserRole], home: str) -> set[ActionRule]:
+    """Return the rules that hold in ``database``, all with the scope ``*``."""
+    rules = rules_by_database(roles, home)
+    held = rules.get(database, rules[ALL_DATABASES])
+    return {replace(rule, database=ALL_DATABASES) for rule in held}
