@@ -454,6 +454,9 @@ class Follow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     expiry_commands: list[str] | None = None
     """The shell commands that set the expiry policies which an unplanned promotion ended. Only
     ``/v1/follow`` lists them."""
+    own_credentials: list[str] | None = None
+    """The API keys, users and roles that this cluster had as a standby, and its primary lacked.
+    After a change of roles they replicate to the other cluster. Only ``/v1/follow`` lists them."""
 
 
 class FollowedDatabase(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -3646,6 +3646,12 @@ export interface components {
              * @default []
              */
             expiry_commands?: string[];
+            /**
+             * Own Credentials
+             * @description The API keys, users and roles that this cluster had as a standby, and its primary lacked. After a change of roles they replicate to the other cluster. Only `/v1/follow` lists them.
+             * @default []
+             */
+            own_credentials?: string[];
         };
         /**
          * FollowRequest

@@ -31,6 +31,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog import journal
+from cluster_core.catalog.access.borrowing import require_borrowed_unchanged
 from cluster_core.catalog.access.denials import Denial, denials_for_copy, denials_in, united
 from cluster_core.catalog.access.dormant_grants import marked, needs_conversion
 from cluster_core.catalog.access.principals import Principals
@@ -43,24 +44,33 @@ from cluster_core.common.versioning.versions import V0_10_GRANTS_COUNT
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
-    ReadOnly,
     StorageFull,
     TooLarge,
     Unavailable,
 )
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Codec, Method
-from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 
-__all__ = ["ACCOUNTS_BYTES_MAX", "ASK_TIMEOUT_S", "CredentialTable", "Swap", "Table", "size_of"]
+__all__ = [
+    "ACCOUNTS_BYTES_MAX",
+    "ASK_TIMEOUT_S",
+    "REMOVALS_MAX",
+    "CredentialTable",
+    "Swap",
+    "Table",
+    "size_of",
+]
 
 log = logging.getLogger("kotoba.keys")
 
 
 ACCOUNTS_BYTES_MAX: Final = 512 << 10
 """Bounds the privileges and memberships, of 20 to 50 bytes each, which have no other limit."""
+
+REMOVALS_MAX: Final = 1_000
+"""The table remembers so many removed entries, for a standby that has copies of its own."""
 
 ASK_EVERY_S: Final = 0.5
 ASK_TIMEOUT_S: Final = 2.0
@@ -72,7 +82,6 @@ OPEN_AFTER_S: Final = 5.0
 """The longest that a starting server without credentials waits to learn whether any exist."""
 
 _TABLE: Final = b"api-keys"
-_BORROWED_KEY: Final = keys.state(META_GROUP, b"borrowed-keys")
 
 
 class Table(msgspec.Struct, array_like=True, frozen=True):
@@ -80,6 +89,8 @@ class Table(msgspec.Struct, array_like=True, frozen=True):
     keys: tuple[ApiKey, ...]
     accounts: Accounts = NO_ACCOUNTS
     inert_users: tuple[User, ...] = ()
+    removed: tuple[str, ...] = ()
+    """The labels of the entries that were removed last, oldest first."""
 
     @property
     def credentials(self) -> Credentials:
@@ -281,6 +292,13 @@ class CredentialTable:
         self.learn(await self._meta.ask(_NEWEST, self._table.version, deadline))
         return self._table.credentials
 
+    def removed_labels(self) -> list[str]:
+        """Return the labels of the last removed entries, and of the founding ones that are gone."""
+        table = self._table
+        return sorted(
+            {*table.removed, *self._founded.credentials.labels()} - {*table.credentials.labels()}
+        )
+
     async def listed(self, deadline: float) -> Credentials:
         """Like :meth:`read`, with the inert users that this server shows. Only for listings."""
         credentials = await self.read(deadline)
@@ -358,7 +376,7 @@ class CredentialTable:
     def _require_own(self, before: Accounts, after: Accounts) -> None:
         """Like the leader's check on a standby, by the local replica."""
         if (replica := self._meta.replica) is not None:
-            _require_borrowed_unchanged(replica.mode, replica.get, before, after)
+            require_borrowed_unchanged(replica.mode, replica.get, before, after)
 
     # At the meta leader.
 
@@ -407,7 +425,7 @@ class CredentialTable:
         before = self._newest(evaluation)
         try:
             result, after = change(before)
-            _require_borrowed_unchanged(
+            require_borrowed_unchanged(
                 evaluation.mode, evaluation.plain, before.accounts, after.accounts
             )
         except KotobaError:
@@ -457,20 +475,18 @@ class CredentialTable:
                 draft, evaluation, before, Credentials(before.keys, united(merged.accounts, needed))
             )
 
-    def borrow(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
-        """Mirror the primary's credentials on a standby, dropping those that the primary has
-        dropped. Those created locally stay, unless the primary has one of the same name.
-        Local aliases go, since they could hide the primary's databases.
-        """
-        before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
-        labels = _labels_of(others := self.converted(others))
-        own = Credentials(before.keys, replace(before.accounts, aliases=()))
-        after = own.overlaid(others, dropping=lent.decode().split())
-        if labels == lent and after.entries() == before.credentials.entries():
-            return
-        if _keeps_invariants(before.credentials, after):
+    def proposed(self, evaluation: Evaluation) -> Credentials:
+        """Return the credentials with the changes in flight."""
+        return self._newest(evaluation).credentials
+
+    def put(self, draft: Draft, evaluation: Evaluation, after: Credentials) -> bool:
+        """Replace the credentials as part of ``draft``, unless no administrator would remain."""
+        before = self._newest(evaluation)
+        if after.entries() == before.credentials.entries():
+            return True
+        if is_allowed := _keeps_invariants(before.credentials, after):
             _write(draft, evaluation, before, after)
-            draft.put(_BORROWED_KEY, labels)
+        return is_allowed
 
     def revoke_database(self, draft: Draft, evaluation: Evaluation, name: str) -> None:
         """Remove the grants, keys and aliases of a database in ``draft``, which drops it."""
@@ -478,10 +494,6 @@ class CredentialTable:
         accounts = before.accounts.without_database(name)
         if accounts != before.accounts:
             _write(draft, evaluation, before, Credentials(before.keys, accounts))
-
-    def mark_all_borrowed(self, draft: Draft, evaluation: Evaluation) -> None:
-        """Mark all credentials as borrowed, so that the new primary controls their revocation."""
-        draft.put(_BORROWED_KEY, _labels_of(self._newest(evaluation).credentials))
 
     def _newest(self, evaluation: Evaluation) -> Table:
         value = evaluation.plain(keys.state(META_GROUP, _TABLE))
@@ -520,23 +532,6 @@ def _require_room(before: Accounts, after: Accounts) -> None:
         )
 
 
-def _require_borrowed_unchanged(
-    mode: Mode, get: Callable[[bytes], bytes | None], before: Accounts, after: Accounts
-) -> None:
-    """Refuse a change that a standby's next poll of its primary would undo."""
-    if mode.name != "following":
-        return
-    old, new = before.by_label(), after.by_label()
-    borrowed = (get(_BORROWED_KEY) or b"").decode().split()
-    if any(old.get(label) != new.get(label) for label in borrowed):
-        raise ReadOnly(
-            f"this cluster is a standby of {mode.source or 'another'}, and mirrors its users, "
-            "roles, aliases and limited keys; change them there",
-            mode=mode.name,
-            source=mode.source,
-        )
-
-
 def _write(
     draft: Draft,
     evaluation: Evaluation,
@@ -545,7 +540,8 @@ def _write(
     inert_users: tuple[User, ...] | None = None,
 ) -> Table:
     inert = before.inert_users if inert_users is None else inert_users
-    table = Table(before.version + 1, after.keys, after.accounts, inert if after.is_open else ())
+    inert = inert if after.is_open else ()
+    table = Table(before.version + 1, after.keys, after.accounts, inert, _removed(before, after))
     draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
     labels = set(before.credentials.labels())
     added = tuple(label for label in after.labels() if label not in labels)
@@ -558,5 +554,6 @@ def _unless_known(table: Table, version: int) -> Table | None:
     return None if table.version == version else table
 
 
-def _labels_of(credentials: Credentials) -> bytes:
-    return " ".join(credentials.labels()).encode()
+def _removed(before: Table, after: Credentials) -> tuple[str, ...]:
+    present, known = {*after.labels()}, (*before.removed, *before.credentials.labels())
+    return tuple(label for label in known if label not in present)[-REMOVALS_MAX:]

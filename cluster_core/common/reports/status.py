@@ -312,6 +312,10 @@ class FollowStatus(msgspec.Struct, kw_only=True):
     """The shell commands that set the expiry policies which an unplanned promotion ended. Only
     `/v1/follow` lists them.
     """
+    own_credentials: list[str] = []
+    """The API keys, users and roles that this cluster had as a standby, and its primary lacked.
+    After a change of roles they replicate to the other cluster. Only `/v1/follow` lists them.
+    """
 
 
 class UpgradeStatus(msgspec.Struct, kw_only=True):

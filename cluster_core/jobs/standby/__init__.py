@@ -6,6 +6,7 @@ A standby copies the primary once, then pulls its changes in time *windows*.
 - ``protocol.py``: requests and responses, and how the standby finds the primary.
 - ``primary.py``, ``changes.py``, ``listing.py``, ``old_standbys.py``: the primary's side.
 - ``databases.py``, ``mirrors.py``: the databases other than ``neo4j``.
+- ``credentials.py``: the replication of keys, users and roles.
 - ``restart_fence.py``: a restarted primary holds writes until it has heard from its standbys.
 - ``windows.py``, ``partitions.py``: convert segments to keys and write them to partitions.
 - ``initial_copy.py``, ``puller.py``, ``driver.py``, ``retries.py``: the meta leader's steps.

@@ -14,6 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DatabaseId, DatabaseInfo
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
@@ -21,14 +22,15 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.reports.status import FollowState
 from cluster_core.common.scheduling.deadlines import Ticker, now, within
 from cluster_core.common.types import Timestamp
-from cluster_core.errors import Unavailable
+from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.jobs.ingest.partitions import all_of
+from cluster_core.jobs.standby.credentials import borrow, restrict
 from cluster_core.jobs.standby.databases import OpenDatabase, OtherDatabases
 from cluster_core.jobs.standby.initial_copy import InitialCopy
 from cluster_core.jobs.standby.mirrors import Mirrors
 from cluster_core.jobs.standby.primary import pin_of
-from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, PrimaryLink
+from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, PrimaryLink, PrimaryResponse
 from cluster_core.jobs.standby.puller import WindowPuller
 from cluster_core.jobs.standby.retries import RETRY_S, repeat
 from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
@@ -85,7 +87,7 @@ class StandbyDriver:
         """Run until cancelled."""
         looks, rests = Ticker(LOOK_EVERY_S), Ticker(REST_S)
         state, learned = self._standby_states.applied().state, StandbyState()
-        at: tuple[Evaluation | None, FollowState] | None = None
+        at: tuple[Evaluation | None, FollowState, bool] | None = None
         work: asyncio.Task[None] | None = None
         async with asyncio.TaskGroup() as tasks:
             while True:
@@ -97,10 +99,10 @@ class StandbyDriver:
                 if standby_state.state != state:
                     self._on_change(state := standby_state.state)
                 led = None if replica is None else replica.evaluation
-                if at != (at := (led, state)):
+                if at != (at := (led, state, standby_state.is_superseded)):
                     if work is not None:
                         work.cancel()
-                    if led is not None and state not in _AT_REST:
+                    if led is not None and (state not in _AT_REST or standby_state.is_superseded):
                         work = tasks.create_task(self._work(state))
                 await (rests if state in _AT_REST else looks).next()
 
@@ -147,7 +149,8 @@ class StandbyDriver:
 
     async def _record_problem(self, state: FollowState, problem: str) -> None:
         standby_state = self._standby_states.applied()
-        if standby_state.state == state and standby_state.problem != problem:
+        # The problem of a stopped cluster is the reason why it has stopped.
+        if standby_state.state == state != "stopped" and standby_state.problem != problem:
             log.warning("%s, and held up: %s", state, problem)
             await self._standby_states.note(standby_state, replace(standby_state, problem=problem))
 
@@ -163,6 +166,8 @@ class StandbyDriver:
                 await self._switch(standby_state, pulling, mirrors)
             case "promoted":
                 await self._fence(standby_state)
+            case "fenced" | "stopped":
+                await self._learn_removals(standby_state)
             case _:
                 await self._enter(standby_state)
 
@@ -185,9 +190,8 @@ class StandbyDriver:
         The primary hands over only once this cluster has everything and has pinned the history that
         the primary will need as a standby. This cluster opens only after the handover.
         """
-        theirs = (
-            await self._link.ask(standby_state, "fence", switch=standby_state.switch)
-        ).standby_state
+        answer = await self._link.ask(standby_state, "fence", switch=standby_state.switch)
+        theirs = answer.standby_state
         is_ours = theirs.switch == standby_state.switch and not theirs.is_final
         if is_ours and theirs.state in ("fencing", "fenced"):
             has_all = theirs.state == "fenced" and standby_state.applied >= theirs.fenced_at
@@ -197,14 +201,26 @@ class StandbyDriver:
         elif is_ours and theirs.state == "handing_over":
             await asyncio.sleep(LOOK_EVERY_S)
         elif is_ours and theirs.state in ("following", "stopped"):
-            await self._standby_states.go_on(
-                standby_state, lambda *seen: _taken_over(theirs.applied, *seen)
-            )
+            await self._standby_states.go_on(standby_state, partial(self._take_over, answer))
         else:
             why = theirs.refusal or "it was taken back at the primary"
             await self._standby_states.note(
                 standby_state, replace(standby_state, state="following", refusal=why, problem="")
             )
+
+    def _take_over(
+        self,
+        answer: PrimaryResponse,
+        standby_state: StandbyState,
+        evaluation: Evaluation,
+        draft: Draft,
+    ) -> StandbyState:
+        """Open with the primary's final credentials: it could change them after the last window."""
+        standby_state = _taken_over(answer.standby_state.applied, standby_state, evaluation, draft)
+        if answer.credentials == Credentials():  # a primary of 0.9.0 sends none
+            return standby_state
+        own = borrow(self._credentials, draft, evaluation, answer.credentials)
+        return replace(standby_state, own_credentials=own)
 
     async def _request_hand_over(
         self, standby_state: StandbyState, mirrors: dict[DatabaseId, DatabaseId] | None
@@ -225,6 +241,26 @@ class StandbyDriver:
         else:
             fenced = replace(standby_state, state="open", fenced_at=theirs.fenced_at, problem="")
             await self._standby_states.note(standby_state, fenced)
+
+    async def _learn_removals(self, standby_state: StandbyState) -> None:
+        """Poll the cluster that was promoted in the place of this one.
+
+        It responds only once it has seen the fence, so it no longer needs its key here.
+        """
+        await asyncio.sleep(REST_S)
+        if self._credentials.principals(may_be_old=True).is_open:
+            return
+        try:
+            answer = await self._link.ask(standby_state, "credentials")
+        except KotobaError as error:
+            why = "credentials that the new primary removes stay valid here"
+            raise Unavailable(f"{why}: {error.detail}") from None
+
+        def restricted(state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
+            restrict(self._credentials, draft, evaluation, answer.credentials)
+            return replace(state, problem="") if state.state == "fenced" else state
+
+        await self._standby_states.go_on(standby_state, restricted)
 
 
 def _entered(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:

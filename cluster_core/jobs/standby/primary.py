@@ -25,6 +25,7 @@ from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes
+from cluster_core.jobs.standby.credentials import mark_all_borrowed
 from cluster_core.jobs.standby.databases import OtherDatabases
 from cluster_core.jobs.standby.listing import Listing
 from cluster_core.jobs.standby.protocol import (
@@ -117,12 +118,17 @@ class Primary:
                     roles=tuple(role for role in roles if role.rules or role.action_rules)
                 )
                 answer = replace(answer, databases=listed, standby_state=fence, accounts=with_rules)
+            case "credentials":
+                self._require_source(asked)
+                answer = await self._with_credentials(answer, deadline)
             case "end":
                 with suppress(NotFound):
                     await self._backups.pins.remove(pin_of(asked.follower), deadline)
             case _:
                 standby_state = await self._meta.ask(_CHANGE, body, deadline)
                 answer = replace(answer, standby_state=standby_state)
+                if asked.what == "fence" and standby_state.state == "following":
+                    answer = await self._with_credentials(answer, deadline)
         return encode(replace(answer, now=self._clock.now()))
 
     def _require_meant(self, asked: StandbyRequest) -> None:
@@ -178,7 +184,8 @@ class Primary:
         answer = await self._with_credentials(answer, deadline)
         await self._backups.pins.keep(pin, None, deadline)
         await self._others.catalog.catch_up(deadline)
-        return replace(answer, has_databases=bool(self._others.list()))
+        removed = self._credentials.removed_labels()
+        return replace(answer, has_databases=bool(self._others.list()), removed=removed)
 
     async def _copy(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
@@ -265,7 +272,7 @@ class Primary:
         if asked.mirrors.keys() != self._others.list().keys():
             raise Unavailable("the standby does not have the same databases yet")
         draft.enter(evaluation.mode.following(self._address))
-        self._credentials.mark_all_borrowed(draft, evaluation)
+        mark_all_borrowed(self._credentials, draft, evaluation)
         self._backups.pins.write(draft, evaluation, pin_of(asked.follower), None)
         standby_state = replace(standby_state, state="handing_over", address=self._address)
         self._others.hand_over(standby_state, asked.mirrors, evaluation, draft)
@@ -333,6 +340,6 @@ def _given_way(
                 "the other cluster was promoted during the switch: empty this one and let it "
                 "follow again"
             )
-            return replace(standby_state, state="stopped", problem=why)
+            return replace(standby_state, state="stopped", is_final=True, problem=why)
         case _:
             return standby_state

@@ -14,7 +14,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from cluster_core.catalog.access.credential_table import ACCOUNTS_BYTES_MAX, size_of
+from cluster_core.catalog.access.credential_table import ACCOUNTS_BYTES_MAX, REMOVALS_MAX, size_of
 from cluster_core.catalog.credentials import (
     KEYS_MAX,
     NO_ACCOUNTS,
@@ -60,7 +60,10 @@ _TEXT_MAX: Final = 1 << 10
 """The length limit of a message or name."""
 
 _Time = Annotated[int, Meta(ge=0, lt=1 << 62)]
-_What = Literal["begin", "copy", "window", "databases", "fence", "hand_over", "give_way", "end"]
+_Label = Annotated[str, Meta(max_length=_TEXT_MAX)]
+_What = Literal[
+    "begin", "copy", "window", "databases", "credentials", "fence", "hand_over", "give_way", "end"
+]
 
 Place = tuple[Annotated[int, Meta(ge=0, lt=1 << 16)], bytes]
 """A partition, and a cursor in it."""
@@ -73,6 +76,7 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     - ``copy``: return a segment of the snapshot at ``upto``.
     - ``window``: return the changes from ``after`` to ``upto``, or for at most ``span``.
     - ``databases``: list the databases other than ``neo4j``, and the roles with read rules.
+    - ``credentials``: return them to a former primary, which the receiver has fenced.
     - ``fence``: refuse writes until the switchover ``switch`` ends.
     - ``hand_over``: become a standby of the sender.
     - ``give_way``: the sender was promoted without the primary.
@@ -140,6 +144,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     """Constant: a standby of 0.9.0 adopts it as its compatibility level."""
     partition_count: Annotated[int, Meta(ge=0, lt=1 << 16)] = 0
     """The count to which places and idempotency records refer; 0 if it is the request's."""
+    removed: Annotated[list[_Label], Meta(max_length=2 * REMOVALS_MAX)] = []
+    """For ``begin``, the labels of the credentials that the primary remembers having removed."""
 
     @property
     def credentials(self) -> Credentials:
@@ -198,7 +204,7 @@ def change_in(body: bytes) -> str:
         what = decode_asked(body).what
     except InvalidRequest:
         return ""
-    return "" if what in ("copy", "window", "databases") else what
+    return "" if what in ("copy", "window", "databases", "credentials") else what
 
 
 def decode_asked(body: bytes) -> StandbyRequest:

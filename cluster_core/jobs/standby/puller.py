@@ -22,6 +22,7 @@ from cluster_core.errors import Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState, target_of
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
+from cluster_core.jobs.standby.credentials import borrow
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.protocol import PrimaryLink, PrimaryResponse
 from cluster_core.jobs.standby.repartitioning import repartitioned
@@ -163,7 +164,8 @@ class WindowPuller:
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
             if not self._meta.database:
-                self._credentials.borrow(draft, evaluation, answer.credentials)
+                own = borrow(self._credentials, draft, evaluation, answer.credentials)
+                standby_state = replace(standby_state, own_credentials=own)
             if answer.partition_count not in (0, self._partitions.partitions.count):
                 note_other_count(evaluation, draft)
             return replace(

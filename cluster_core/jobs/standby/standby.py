@@ -34,6 +34,7 @@ from cluster_core.jobs.ingest.job import JOB, encode_job, newest_job
 from cluster_core.jobs.ingest.notes import policy_command
 from cluster_core.jobs.ingest.restores import given_up
 from cluster_core.jobs.standby.changes import Changes
+from cluster_core.jobs.standby.credentials import borrow, disown
 from cluster_core.jobs.standby.databases import ClusterStateTable, OpenDatabase, OtherDatabases
 from cluster_core.jobs.standby.driver import StandbyDriver
 from cluster_core.jobs.standby.initial_copy import begin_copy
@@ -64,6 +65,7 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
     api_keys: list[ApiKey]
     accounts: Accounts = NO_ACCOUNTS
     has_databases: bool = False
+    removed: list[str] = []
 
 
 _BEGIN: Final = Method("follow.begin", _Begin, StandbyState)
@@ -156,6 +158,7 @@ class Standby:
             answer.api_keys,
             answer.accounts,
             answer.has_databases,
+            answer.removed,
         )
         return self._status(await self._meta.ask(_BEGIN, begin, deadline()))
 
@@ -236,6 +239,7 @@ class Standby:
             expiry_commands=[
                 policy_command(*policy) for policy in standby_state.ended_policies if with_names
             ],
+            own_credentials=list(standby_state.own_credentials if with_names else ()),
         )
 
     # At the leader of the meta group.
@@ -254,9 +258,14 @@ class Standby:
             self._require_no_others()
             begin_copy(request.address, evaluation, draft)
             credentials = Credentials(tuple(request.api_keys), request.accounts)
-            self._credentials.borrow(draft, evaluation, credentials)
             return StandbyState(
-                "copying", request.other, request.address, awaits_databases=request.has_databases
+                "copying",
+                request.other,
+                request.address,
+                awaits_databases=request.has_databases,
+                own_credentials=borrow(
+                    self._credentials, draft, evaluation, credentials, request.removed
+                ),
             )
 
         return await self.standby_states.change(changed)
@@ -276,6 +285,8 @@ class Standby:
             standby_state = wished(before, evaluation, draft)
             if standby_state.state == "emptying":  # no history is left to keep for a standby
                 self._pins.write(draft, evaluation, pin_of(standby_state.other), None)
+                if before.is_superseded:
+                    disown(self._credentials, draft, evaluation)
             if wish == "promote" and standby_state != before:
                 return self._end_policies(standby_state, evaluation, draft)
             return standby_state
@@ -400,9 +411,7 @@ def _emptied(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) 
             if standby_state.state == "emptying"
             else _stopped(standby_state, evaluation, draft)
         )
-    if standby_state.state not in ("following", "stopped") and not (
-        standby_state.state == "fenced" and standby_state.is_final
-    ):
+    if not (standby_state.state in ("following", "stopped") or standby_state.is_superseded):
         raise InvalidRequest(
             f"this cluster is {standby_state.state}: only a standby, or a cluster fenced by a "
             "promotion, can be emptied"

@@ -68,6 +68,13 @@ class StandbyState(msgspec.Struct, array_like=True, frozen=True):
     """The problem that keeps the primary's databases from being listed, created or dropped here."""
     ended_policies: tuple[tuple[str, str, int], ...] = ()
     """The expiry policies that an unplanned promotion ended: database, index and milliseconds."""
+    own_credentials: tuple[str, ...] = ()
+    """The keys, users and roles that the standby had at the last window, and the primary lacked."""
+
+    @property
+    def is_superseded(self) -> bool:
+        """True for a former primary that holds its data, and whose standby was promoted."""
+        return self.is_final and self.state in ("fenced", "stopped")
 
     @property
     def is_whole(self) -> bool:

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.graph.indexes.derived import Pair
@@ -25,7 +26,7 @@ from cluster_core.txn.idempotency import decode_idempotency_record
 from cluster_core.txn.items import Item
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
-from tests.simulation.schedules import sources, standby
+from tests.simulation.schedules import failback, sources, standby
 from tests.simulation.schedules.repartitioning import THREE_PARTITIONS, retry_under_another_count
 from tests.simulation.schedules.sources import FORGETFUL
 
@@ -191,6 +192,26 @@ def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "collects", property(lambda self: self.name != "restoring"))
 
 
+def keeps_credentials_as_a_former_primary(patch: pytest.MonkeyPatch) -> None:
+    """A primary that was fenced and emptied follows with its credentials as its own."""
+    patch.setattr(standby_job, "disown", lambda *_: None)
+
+
+def ignores_removals_while_fenced(patch: pytest.MonkeyPatch) -> None:
+    """A fenced cluster keeps accepting what its successor has removed."""
+    patch.setattr(driver, "restrict", lambda *_: None)
+
+
+def forgets_removed_credentials(patch: pytest.MonkeyPatch) -> None:
+    """A primary does not tell a new standby what it has removed."""
+    patch.setattr(CredentialTable, "removed_labels", lambda self: [])
+
+
+def takes_over_with_stale_credentials(patch: pytest.MonkeyPatch) -> None:
+    """A standby opens with the credentials of its last window."""
+    patch.setattr(driver, "borrow", lambda *_, **__: ())
+
+
 _in_pair = cache(in_pair)
 """Returns the same scenario for the same schedule, so that mutants share its control run."""
 
@@ -203,11 +224,44 @@ def _seen_by(broken: Break, rule: str, schedule: Any, **fields: Any) -> Mutant:
     )
 
 
+def _reviving(broken: Break, rule: str, schedule: Any) -> Mutant:
+    return Mutant(
+        broken=broken,
+        area="Standby",
+        rule=rule,
+        scenario=Everywhere(in_pair(schedule), failback.CONFIG, nodes=1),
+        checker="schedule",
+        message="what was removed is back",
+        within=1,
+        quick=False,
+    )
+
+
 _RETRY_UNDER_ANOTHER_COUNT = Everywhere(
     in_pair(retry_under_another_count, THREE_PARTITIONS), nodes=1
 )
 
 MUTANTS = [
+    _reviving(
+        keeps_credentials_as_a_former_primary,
+        "a former primary follows with no credentials of its own",
+        failback.fail_over_and_back,
+    ),
+    _reviving(
+        ignores_removals_while_fenced,
+        "a fenced cluster refuses what its successor has removed",
+        failback.remove_beside_a_fenced_cluster,
+    ),
+    _reviving(
+        forgets_removed_credentials,
+        "a new standby drops its copies of what the primary has removed",
+        failback.follow_with_removed_credentials,
+    ),
+    _reviving(
+        takes_over_with_stale_credentials,
+        "a switchover carries the removals up to the handover",
+        failback.revoke_during_a_switch,
+    ),
     Mutant(
         broken=loses_claims_under_another_count,
         area="Standby",

@@ -76,7 +76,7 @@ def _print(status: Status, *, as_json: bool) -> None:
     if as_json:
         print_json(status)
         return
-    for line in (*_status_lines(status), *_database_lines(status)):
+    for line in (*_status_lines(status), *_database_lines(status), *_credential_lines(status)):
         console().print(line, markup=False)
     if commands := status["expiry_commands"]:
         console().print("the promotion turned expiry off, since renewals may be lost; to resume:")
@@ -117,6 +117,16 @@ def _database_lines(status: Status) -> list[str]:
         return [f"{one['name']}: up to {one['applied']}" for one in databases]
     copying = [one["name"] for one in databases[1:] if one["state"] == "copying"]
     return [f"still being copied: {', '.join(copying)}"] if copying else []
+
+
+def _credential_lines(status: Status) -> list[str]:
+    if not (own := status.get("own_credentials")):
+        return []
+    if status["state"] in ("open", "promoted"):
+        heading = "the old primary lacked these, and gets them as a standby"
+    else:
+        heading = "the primary lacks these, and would get them at a switchover"
+    return [f"{heading}; remove any that should not be valid:", *(f"  {entry}" for entry in own)]
 
 
 def _failover_lines(status: Status) -> list[str]:

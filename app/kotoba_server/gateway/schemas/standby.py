@@ -40,6 +40,7 @@ class Follow(ResponseModel):
     fenced_at: TimestampText | None
     databases: list[FollowedDatabase] = []  # noqa: RUF012 (pydantic copies it)
     expiry_commands: list[str] = []  # noqa: RUF012
+    own_credentials: list[str] = []  # noqa: RUF012
 
 
 EXAMPLES: Final[dict[str, Any]] = {
