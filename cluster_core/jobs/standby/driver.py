@@ -233,9 +233,10 @@ class StandbyDriver:
             )
 
     async def _fence(self, standby_state: StandbyState) -> None:
-        theirs = (
-            await self._link.ask(standby_state, "give_way", switch=standby_state.switch)
-        ).standby_state
+        answer = await self._link.ask(
+            standby_state, "give_way", switch=standby_state.switch, after=standby_state.applied
+        )
+        theirs = answer.standby_state
         if theirs.state == "fencing":
             await asyncio.sleep(RETRY_S)
         else:

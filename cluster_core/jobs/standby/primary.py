@@ -317,6 +317,9 @@ def _given_way(
     asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
 ) -> StandbyState:
     """Fence this cluster after an unplanned promotion of its standby."""
+    is_emptied = standby_state in (StandbyState(it, asked.follower) for it in ("emptying", "open"))
+    if is_emptied and 0 < asked.after < evaluation.mode.begins:
+        return standby_state  # the data that the sender has replicated is gone
     if standby_state.state in ("handing_over", "emptying"):
         raise Unavailable(f"the old cluster is still {standby_state.state}")
     match evaluation.mode.name:

@@ -79,7 +79,7 @@ class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     - ``credentials``: return them to a former primary, which the receiver has fenced.
     - ``fence``: refuse writes until the switchover ``switch`` ends.
     - ``hand_over``: become a standby of the sender.
-    - ``give_way``: the sender was promoted without the primary.
+    - ``give_way``: the sender was promoted without the primary, with its writes up to ``after``.
     - ``end``: remove the pin.
     """
 

@@ -12,10 +12,11 @@ from typing import Any, Final
 from cluster_core.catalog.credentials import id_of
 from cluster_core.cluster import KotobaCluster
 from cluster_core.jobs.standby.protocol import decode_asked
+from tests.simulation.harness.director import Director
 from tests.simulation.harness.pair import Line, Pair
 from tests.simulation.harness.world import World
 from tests.simulation.schedules import users
-from tests.simulation.schedules.standby import caught_up, come_to, insist
+from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import settle
 
 CONFIG: Final = replace(users.FOUNDED, partition_count=1)
@@ -142,6 +143,21 @@ async def fail_over_and_back(pair: Pair) -> None:
         await caught_up(new, old)
     assert await _switch(pair.first, pair.second) == []
     _require_removed(pair.first, pair.second)
+
+
+async def empty_before_the_fence_is_seen(pair: Pair) -> None:
+    """The old primary is emptied while the promoted standby still asks it to give way."""
+    old, new = pair.first, pair.second
+    await _start(pair)
+    await _follow(new, pair.to_first)
+    await insist(new, KotobaCluster.promote)
+    await Director(old).when(lambda: standby_state_of(old).state == "fencing", pair.cut)
+    await come_to(old, "fenced")
+    await _empty(old)
+    pair.cut(is_cut=False)
+    await come_to(new, "open")
+    assert standby_state_of(old).state == "open", "an emptied cluster is fenced again"
+    await _follow(old, pair.to_second)
 
 
 async def remove_beside_a_fenced_cluster(pair: Pair) -> None:

@@ -21,3 +21,7 @@ pytestmark = pytest.mark.simulation
 )
 def test_what_was_removed_stays_removed(schedule, nodes):
     play(0, in_pair(schedule), nodes=nodes, config=failback.CONFIG)
+
+
+def test_an_emptied_primary_is_not_fenced_again():
+    play(0, in_pair(failback.empty_before_the_fence_is_seen), nodes=1, config=failback.CONFIG)
