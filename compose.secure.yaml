@@ -4,7 +4,7 @@
 #
 # Its certificates and its admin's key are made at the first start, and stay in the volume tls.
 
-name: kotoba-secure  # with data of its own: keys are decided when a cluster forms
+name: kotoba-secure  # with data of its own, since authentication cannot be turned off again
 
 x-image: &image
   image: ${COMPOSE_PROJECT_NAME}-server

@@ -29,10 +29,9 @@ x-environment: &environment
   KOTOBA_INSECURE: "true"
   # Clients on the host cannot follow a redirect to a container name.
   KOTOBA_FORWARD: "true"
-  # The default secret is public. Set your own in the .env file:
-  #   KOTOBA_CLUSTER_SECRET=...
-  KOTOBA_CLUSTER_SECRET: ${KOTOBA_CLUSTER_SECRET:-known-to-everybody}
-  # KOTOBA_AUTH=name/password in the .env file gives a new cluster its first administrator.
+  # Without this, the cluster generates a secret. Once it has a password, a new server needs it.
+  KOTOBA_CLUSTER_SECRET: "${KOTOBA_CLUSTER_SECRET:-}"
+  # KOTOBA_AUTH=name/password in the .env file gives the cluster its first administrator.
   KOTOBA_AUTH: ${KOTOBA_AUTH:-none}
 
 services:

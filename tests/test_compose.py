@@ -64,7 +64,7 @@ def test_the_servers_form_one_cluster_that_needs_no_redirects(
         assert set(node.peers) == founders
         assert node.forward
         assert node.bolt_routing == "internal"
-        assert node.cluster_secret
+        assert node.cluster_secret is None, "a default would be public"
 
 
 def test_the_servers_share_the_memory_of_the_machine(nodes: dict[str, NodeSettings]) -> None:

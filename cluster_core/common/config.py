@@ -431,15 +431,14 @@ class KeyConfig:
     """Settings of API keys and users. Their rate limits are in :class:`LimitConfig`."""
 
     admin: bytes = b""
-    """SHA-256 of the initial admin key. Without one, the cluster is open until the first key is
-    created. It is stored at bootstrap, and a joining server takes it from the cluster.
-    """
+    """SHA-256 of the first admin key. A new or open cluster adopts it; one that has credentials
+    ignores it."""
     admin_is_owner: bool = False
     """This server accepts ``admin`` whatever the cluster stores, and so is never open. It is for a
     cluster of one, whose key lies in its data folder."""
     first_user: tuple[str, str] | None = field(default=None, repr=False)
-    """The name and password of the initial administrator. Like ``admin``, it applies only at
-    bootstrap, which stores a hash."""
+    """The name and password of the first administrator. It applies like ``admin``, and the cluster
+    stores a hash."""
     stay_open: bool = _setting(False, Subject.SECURITY)
     """For tests: CREATE USER at this server does not turn authentication on. A cluster that has
     credentials ignores it."""
@@ -450,6 +449,11 @@ class KeyConfig:
     Then it refuses them (503), because they may have been revoked.
 
     A minute outlasts elections and restarts, and stale reads are rarely wanted for longer."""
+
+    @property
+    def has_administrator(self) -> bool:
+        """True if this server has credentials for its cluster to adopt."""
+        return bool(self.first_user or self.admin) and not self.admin_is_owner
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,6 +7,7 @@ same run.
 
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from pathlib import Path
 from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -431,13 +432,50 @@ class Receiver(Protocol):
         ...
 
     async def on_call(
-        self, method: str, body: bytes, *, certified: NodeName | None = None
+        self,
+        method: str,
+        body: bytes,
+        *,
+        certified: NodeName | None = None,
+        is_anonymous: bool = False,
     ) -> bytes:
         """Serve a standalone request from another server.
 
-        ``certified`` is the name in the caller's certificate, if any. Raises a KotobaError to
-        refuse.
+        ``certified`` is the name in the caller's certificate, if any. A caller ``is_anonymous``
+        if it has proved neither a certificate nor a secret. Raises a KotobaError to refuse.
         """
+        ...
+
+
+class Keyring(Protocol):
+    """The secrets of a transport that anybody can reach, which has them as its ``keyring``.
+
+    ``catalog/servers/generated_secret.py`` describes how servers without a secret get one.
+    """
+
+    @property
+    def lacks_secret(self) -> bool:
+        """True while this server can prove only the public key."""
+        ...
+
+    def load(self, folder: Path) -> None:
+        """Keep the generated secret in this data folder, and use the one that is there."""
+        ...
+
+    def draw(self) -> str:
+        """Return a new random secret."""
+        ...
+
+    def learn(self, secret: str, *, is_sealed: bool) -> None:
+        """Use the cluster's generated secret. If ``is_sealed``, refuse the public key for good."""
+        ...
+
+    def save(self) -> None:
+        """Make the learned secret durable, unless it is already. Raises StorageFailed."""
+        ...
+
+    def refusal(self) -> Exception:
+        """Return the error that tells an anonymous server which secret it needs."""
         ...
 
 

@@ -1,10 +1,10 @@
 """Authentication in every phase of a server's life: chooses the credentials that check a request.
 
 Before the server has joined, only its configuration is known. Afterwards the catalog decides, and
-the last known credentials stay in use while the store is reopened or replaced.
+the last known credentials stay in use while the store is reopened or replaced. A server that was
+given credentials never serves a client without any, even while its cluster is still open.
 """
 
-import logging
 from collections.abc import Callable
 from hmac import compare_digest
 from typing import NamedTuple
@@ -19,13 +19,8 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.server.repair import StoreRepair
-from cluster_core.topology.membership.bootstrap import (
-    InitialCluster,
-)
 
 __all__ = ["Authentication"]
-
-log = logging.getLogger("kotoba.cluster")
 
 
 class _Authenticators(NamedTuple):
@@ -72,7 +67,8 @@ class Authentication:
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
         """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
         if (known := self._known_credentials(may_be_old)) is not None:
-            return known.api_keys.identify(digest, may_be_old=may_be_old)
+            key = known.api_keys.identify(digest, may_be_old=may_be_old)
+            return self._unless_adopting(key, digest) if key is ANONYMOUS else key
         return self._initial_key(digest)
 
     def authenticate_key(
@@ -80,7 +76,8 @@ class Authentication:
     ) -> Principal | None:
         """See :meth:`~cluster_core.cluster.KotobaCluster.authenticate_key`."""
         if (known := self._known_credentials(may_be_old)) is not None:
-            return known.api_keys.authenticate(digest, may_be_old=may_be_old)
+            found = known.api_keys.authenticate(digest, may_be_old=may_be_old)
+            return self._unless_adopting(found, digest) if found is UNRESTRICTED else found
         key = self._initial_key(digest)
         if key is None:
             return None
@@ -92,25 +89,13 @@ class Authentication:
             raise Unavailable(self._trouble() or "this server has not joined a cluster yet")
         return known.logins
 
-    def warn_if_ignored(self, initial_cluster: InitialCluster) -> None:
-        """Warn if the configured admin key or first user is ignored.
-
-        It applies only at bootstrap: it may have been revoked since, while the command line of the
-        servers stays the same.
-        """
-        given = b"" if self._configured.admin_is_owner else self._configured.admin
-        if given and not initial_cluster.admin_key:
-            log.warning(
-                "this cluster was created without an admin key, and the one given now is ignored; "
-                "make the first with: kotoba keys create NAME --role admin"
-            )
-        elif given and given != initial_cluster.admin_key:
-            log.warning("this cluster was created with another admin key; the one given is ignored")
-        if self._configured.first_user and initial_cluster.first_user is None:
-            log.warning(
-                "this cluster was created without a first user, and KOTOBA_AUTH is ignored; "
-                "make one with CREATE USER"
-            )
+    def _unless_adopting[T](self, anybody: T, digest: Digest | None) -> T | None:
+        """Admit ``anybody`` to an open cluster, unless this server was given credentials."""
+        if not self._configured.has_administrator:
+            return anybody
+        if digest is None:
+            return None
+        raise Unavailable("this server waits for the cluster to adopt its credentials")
 
     def _known_credentials(self, may_be_old: bool) -> _Authenticators | None:
         if self._before_repair is not None and not self._is_serving():

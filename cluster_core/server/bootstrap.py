@@ -10,12 +10,13 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.member_directory import KnownMembers, MemberDirectory
 from cluster_core.catalog.servers.members import Members
 from cluster_core.catalog.servers.replica_records import first_records, newcomer_records
-from cluster_core.common.config import ClusterConfig
-from cluster_core.common.ports import Transport
+from cluster_core.common.config import ClusterConfig, KeyConfig
+from cluster_core.common.ports import Keyring, Transport
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeName
 from cluster_core.common.wire import UNREADABLE
@@ -30,13 +31,18 @@ from cluster_core.topology.membership.bootstrap import (
 )
 from cluster_core.topology.membership.members import initial_members
 
-__all__ = ["JOIN", "admit", "enter"]
+__all__ = ["JOIN", "admit", "enter", "require_open"]
 
 JOIN: Final = "join"
 """The RPC method by which an empty store asks a member to admit it."""
 
 JOIN_TIMEOUT_S: Final = 5.0
 JOIN_AGAIN_S: Final = 0.5
+
+_NEEDS_SECRET: Final = (
+    "a server with credentials joins only with the cluster's secret: give --cluster-secret-file, "
+    "with the file cluster-secret from the data folder of a member"
+)
 
 
 class _Admission(msgspec.Struct, array_like=True, frozen=True):
@@ -60,6 +66,7 @@ async def enter(
     identity: Identity,
     config: ClusterConfig,
     transport: Transport,
+    is_anonymous: bool,
     on_problem: OnProblem,
     raise_format: Callable[[int], None],
     hash_password: HashPassword,
@@ -67,6 +74,9 @@ async def enter(
     """Bootstrap or join a cluster, persist it, and return it.
 
     ``on_problem`` receives each obstacle on the way. Storage errors propagate.
+
+    A server that ``is_anonymous`` cannot tell whose cluster responds at a peer's address. With
+    credentials it therefore joins none: a stranger's would adopt them, and then get the data.
     """
 
     async def propose(initial_cluster: InitialCluster) -> None:
@@ -89,8 +99,9 @@ async def enter(
             await identity.enter(found, known, first_records(found, own.node_id))
             return found
         applicant = msgspec.structs.replace(own, supported_version=bootstrap.protocols.newest)
-        admission = await _ask(found, applicant, transport, on_problem)
-        if admission is not None:
+        if is_anonymous and config.keys.has_administrator:
+            on_problem(_NEEDS_SECRET)
+        elif admission := await _ask(found, applicant, transport, on_problem):
             member = admission.known.members.of_store(own.store_id)
             assert member is not None, "the admitting member lists this store"
             raise_format(admission.known.members.cluster_version)
@@ -117,6 +128,15 @@ async def _ask(
         except UNREADABLE:
             on_problem(f"cannot read the response of {address}: it runs another version")
     return None
+
+
+async def require_open(credentials: CredentialTable, config: KeyConfig, keyring: Keyring) -> None:
+    """Refuse the join of an anonymous server, unless the cluster is open and may stay so.
+
+    The leader is asked, because this member may not have heard of the first credential yet.
+    """
+    if config.has_administrator or not (await credentials.read(within(JOIN_TIMEOUT_S))).is_open:
+        raise keyring.refusal()
 
 
 async def admit(

@@ -545,6 +545,8 @@ def _readiness(
         missing.append("this server is stopping")
     if not node.credentials.is_current:
         missing.append("this server has not received the current API keys and users yet")
+    elif (adoption := node.first_administrator.trouble) is not None:
+        missing.append(adoption)
     if (reachable + len(excused)) * 10 < count * 9:
         missing.append(f"{count - reachable} of {count} partitions have no leader within reach")
     return ReadyStatus(

@@ -25,6 +25,7 @@ from cluster_core.common.ports import (
     Engine,
     Hello,
     HttpGet,
+    Keyring,
     OtherCluster,
     Random,
     Target,
@@ -57,12 +58,13 @@ from cluster_core.errors import (
 )
 from cluster_core.jobs.archive.targets import Targets, open_store
 from cluster_core.migrations import migrate, migrate_store
+from cluster_core.migrations.ignored_credentials import refuse_ignored_credentials
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.search.workers import SearchRuntime
 from cluster_core.server.authentication import Authentication
-from cluster_core.server.bootstrap import JOIN, admit, enter
+from cluster_core.server.bootstrap import JOIN, admit, enter, require_open
 from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
 from cluster_core.server.forwarding import Forwarding
@@ -143,6 +145,7 @@ class Lifecycle:
         self._transport: Transport = transport or NoTransport()
         self.supervisor: Supervisor = getattr(transport, "supervisor", None) or Supervisor()
         """Shared with a transport that has tasks of its own, to report their failures too."""
+        self._keyring: Keyring | None = getattr(transport, "keyring", None)
         self._wall: Clock = clock or SystemClock()
         self._store = LocalStore(
             config, self.memory, open_engine=open_engine, volume=volume, data_dir=data_dir
@@ -195,7 +198,11 @@ class Lifecycle:
         scheduler().steady_s = self._wall.steady_s
         self._started_s = self._wall.steady_s()
         if self._folder is not None:
-            migrate(Path(self._folder))
+            folder = Path(self._folder)
+            migrate(folder)
+            refuse_ignored_credentials(folder, self.config.keys)
+            if self._keyring is not None:
+                self._keyring.load(folder)
         damage = None
         try:
             await self._open()
@@ -434,6 +441,7 @@ class Lifecycle:
                 identity=identity,
                 config=self.config,
                 transport=self._transport,
+                is_anonymous=self._keyring is not None and self._keyring.lacks_secret,
                 on_problem=lambda problem: self._note_trouble(problem, "not in a cluster yet: %s"),
                 raise_format=self.raise_format,
                 hash_password=PasswordHasher(has_threads=self.search_runtime.has_threads).hash,
@@ -474,6 +482,7 @@ class Lifecycle:
             clock=clock,
             wall=wall,
             transport=self._transport,
+            keyring=self._keyring,
             config=self.config,
             random=self._random,
             targets=self._targets,
@@ -499,7 +508,6 @@ class Lifecycle:
         self._quorum_guard = QuorumGuard(self._node, partial(self._is_broken, self._node))
         self.forwarding.attach(self._node.rpc)
         self._node.start()
-        self.authentication.warn_if_ignored(initial_cluster)
 
     def _leave(self) -> None:
         """Stop serving after removal from the cluster. The data folder is kept, and subscribers
@@ -546,8 +554,16 @@ class Lifecycle:
             self._node.relay.on_peer_down(peer)
 
     async def on_call(
-        self, method: str, body: bytes, *, certified: NodeName | None = None
+        self,
+        method: str,
+        body: bytes,
+        *,
+        certified: NodeName | None = None,
+        is_anonymous: bool = False,
     ) -> bytes:
+        if method == JOIN and is_anonymous:
+            assert self._keyring is not None
+            await require_open(self.node.credentials, self.config.keys, self._keyring)
         try:
             return await self._answer(method, body, certified)
         except UNREADABLE as error:

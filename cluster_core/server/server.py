@@ -7,6 +7,7 @@ from typing import Final
 from cluster_core.common.ports import (
     Peer,
 )
+from cluster_core.common.scheduling.supervision import Work
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.replication.log_store import INITIAL_TERM
 from cluster_core.server.wiring import Subsystems
@@ -33,6 +34,12 @@ class Server(Subsystems):
         self.tables[META_GROUP] = self.member_directory.members.meta_table()
         self._local_replicas.load()
         self.comparison.load(self.tables)
+        finite: dict[str, Work] = {"arrival": self.join_progress.run}
+        if self.generated_secret is not None:
+            self.generated_secret.refresh()  # before any peer is served
+            finite["cluster secret"] = self.generated_secret.run
+        if self.config.keys.has_administrator:
+            finite["first administrator"] = self.first_administrator.run
         is_new = all(one.raft.term <= INITIAL_TERM for one in self.host.replicas.values())
         self.was_restarted = not is_new
         self._follow_members()
@@ -60,7 +67,7 @@ class Server(Subsystems):
         self.default.start()
         self._tasks = [
             *(self.supervisor.start(name, run) for name, run in work.items()),
-            self.supervisor.start("arrival", self.join_progress.run, may_return=True),
+            *(self.supervisor.start(name, run, may_return=True) for name, run in finite.items()),
         ]
         if is_new or self.member_directory.members.present == [self.node_id]:
             loop.call_later(

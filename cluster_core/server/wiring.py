@@ -7,16 +7,17 @@ from functools import partial
 from cluster_core.catalog.access.api_keys import ApiKeys, initial_keys
 from cluster_core.catalog.access.credential_table import CredentialTable
 from cluster_core.catalog.access.dormant_grants import converted
+from cluster_core.catalog.access.first_administrator import FirstAdministrator, initial_credentials
 from cluster_core.catalog.access.password_hasher import PasswordHasher
-from cluster_core.catalog.access.users import Users, initial_accounts
+from cluster_core.catalog.access.users import Users
 from cluster_core.catalog.aliases import Aliases
-from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_batches import DatabaseBatches
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.databases import DatabaseInfo, Databases
 from cluster_core.catalog.divergences import Divergences
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.servers.cluster_version import ClusterVersion
+from cluster_core.catalog.servers.generated_secret import GeneratedSecret
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.catalog.servers.initial_placement import partition_table
 from cluster_core.catalog.servers.member_directory import Endpoints, MemberDirectory
@@ -30,6 +31,7 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.ports import (
     Engine,
     HttpGet,
+    Keyring,
     OtherCluster,
     Protocols,
     Random,
@@ -117,6 +119,7 @@ class Subsystems(ABC):
         clock: HybridClock,
         wall: VerifiedWallClock,
         transport: Transport,
+        keyring: Keyring | None,
         config: ClusterConfig,
         memory: MemoryBudget,
         random: Random,
@@ -171,7 +174,7 @@ class Subsystems(ABC):
         self._wire_raft()
         self._wire_member_directory(identity, place, dial, protocols)
         self._wire_routing(first_number)
-        meta = self._wire_catalog(raise_format)
+        meta = self._wire_catalog(raise_format, keyring)
         self._wire_replicas()
         self._wire_database_catalog(meta)
         self._wire_activity(first_number)
@@ -275,7 +278,9 @@ class Subsystems(ABC):
             heard=self.staleness_bound.hear,
         )
 
-    def _wire_catalog(self, raise_format: Callable[[int], None]) -> MetaGroup:
+    def _wire_catalog(
+        self, raise_format: Callable[[int], None], keyring: Keyring | None
+    ) -> MetaGroup:
         """Create the meta group and its tables of credentials, members and placements."""
         clock, config = self.clock, self.config
         meta = self.meta = MetaGroup(self.router, clock, config)
@@ -284,7 +289,7 @@ class Subsystems(ABC):
         self.credentials = CredentialTable(
             meta,
             config.keys,
-            Credentials(initial_keys(initial.admin_key), initial_accounts(initial.first_user)),
+            initial_credentials(initial),
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
             initial_keys(config.keys.admin) if config.keys.admin_is_owner else (),
             convert=partial(
@@ -296,6 +301,9 @@ class Subsystems(ABC):
         self.api_keys = ApiKeys(meta, self.credentials, lambda: clock.beyond(margin=0, lead=0))
         hasher = PasswordHasher(has_threads=self.search_runtime.has_threads)
         self.users = Users(self.credentials, hasher, self.random, config.keys.password_cost)
+        self.first_administrator = FirstAdministrator(
+            meta, self.credentials, config.keys, initial, hasher, self.random
+        )
         self.members = Members(
             meta,
             self.member_directory,
@@ -303,6 +311,11 @@ class Subsystems(ABC):
             self.relay.direct,
             is_missed=lambda node: self.liveness.state(node) != "active",
             require_places=lambda members: self.rebalancer.require_places(members),  # noqa: PLW0108
+        )
+        self.generated_secret = (
+            None
+            if keyring is None
+            else GeneratedSecret(meta, self.members, self.credentials, keyring, self.store_id)
         )
         self.cluster_version = ClusterVersion(
             meta, self.rpc, self.members, self.member_directory, self.peers_up, raise_format

@@ -3,15 +3,15 @@
 import logging
 import re
 import shutil
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
 from threading import Thread
 from typing import Final
 
 from cluster_core.common.durable_files import sync_path
-from cluster_core.common.ports import RAFT, Engine
+from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.resources.memory import MemoryBudget
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed
 from cluster_core.storage import keys, sidecar
@@ -117,6 +117,23 @@ class FolderVolume:
             raft = db.get_column_family(FAMILY_NAMES[RAFT])
             return dict(zip(*leading(raft.items(False, keys.NODE_SCOPE), 1 << 30), strict=True))
         return {}
+
+    @contextmanager
+    def peek(self) -> Iterator[Callable[[bytes], bytes | None]]:
+        """Yield a lookup in the data of the closed store. Raises StorageFailed or OSError.
+
+        It opens a folder of links, because even a read-only rocksdict rewrites its settings file.
+        """
+        view = self._folder / f"{_TRASH}{token_hex(4)}"
+        view.mkdir()
+        try:
+            for file in store_files(self._folder):
+                if not file.name.startswith(("LOG", "rocksdict")):
+                    (view / file.name).symlink_to(Path("..", file.name))
+            with open_read_only(str(view)) as db:
+                yield db.get_column_family(FAMILY_NAMES[DATA]).get
+        finally:
+            shutil.rmtree(view, ignore_errors=True)
 
     @property
     def has_quarantine(self) -> bool:

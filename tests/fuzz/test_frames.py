@@ -17,10 +17,10 @@ from cluster_core.graph.requests.operations import CreateNode
 from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.snapshots.messages import SNAPSHOT, Begin, Chunk, Header
 from cluster_core.topology.membership.handshake import SPOKEN
-from kotoba_server.peers.authentication import ClusterSecret
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.framing import FrameReader, frame_header
 from kotoba_server.peers.handshake import CALL, HELLO
+from kotoba_server.peers.keyring import PeerKeyring
 from tests.fuzz.mutation import mutated_bytes, mutated_message
 from tests.fuzz.runs import fuzz, serving
 
@@ -45,7 +45,7 @@ async def test_fuzzed_peer_streams_are_handled() -> None:
 @pytest.mark.slow
 async def test_fuzzed_peer_calls_are_handled() -> None:
     async with serving(keys=False) as (cluster, at), httpx.AsyncClient(trust_env=False) as client:
-        calls = Calls(ClusterSecret(""), client)
+        calls = Calls(PeerKeyring(), client)
         cluster_id = cluster.node.initial_cluster.cluster_id
         header = Header(cluster_id, "node2", 0, b"one", SnapshotOffer(1, 2, 1, 3, 4, 3))
         honest: list[tuple[str, Any]] = [

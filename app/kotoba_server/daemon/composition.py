@@ -19,7 +19,7 @@ from cluster_core.errors import CannotListen, KotobaError
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.bolt_port import DefaultBolt
 from kotoba_server.daemon.drain import DRAIN_S, drain
-from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
+from kotoba_server.daemon.exposure import is_exposed, missing_defences
 from kotoba_server.daemon.process_memory import ProcessMemory
 from kotoba_server.gateway.dialled_routing import DialledRouting
 from kotoba_server.plugins.protocol import LoadFailed
@@ -257,7 +257,7 @@ def _compose(
     uniform = uniform_settings(settings)
 
     def surroundings() -> Surroundings:
-        known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()), uniform_settings=uniform)
+        known = Surroundings(lacks, uniform_settings=uniform)
         known.is_in_pod = "KUBERNETES_SERVICE_HOST" in os.environ
         if tls is not None:
             known.certificate = Certificate(
@@ -308,15 +308,11 @@ def _compose(
     def has_keys() -> bool:
         return cluster.identify(None, may_be_old=True) is None
 
-    def keys_bypassed() -> list[str]:
-        return way_past_keys(settings) if has_keys() else []
-
     def cautions() -> list[str]:
         return [
             *_insecurity(lacks),
             *notices,
             *(tls.cautions() if tls else []),
-            *keys_bypassed(),
             *cluster.cautions(),
         ]
 

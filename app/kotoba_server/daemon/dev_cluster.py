@@ -29,6 +29,7 @@ from cluster_core.common.versioning.data_format import check_folder
 from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, KotobaError, Request, Unreachable
 from kotoba_server.import_path import python_path
+from kotoba_server.peers.keyring import SECRET_FILE
 from kotoba_server.private_files import close_to_others
 from kotoba_server.settings import child_environment, option_of
 from kotoba_server.settings.memory import budget_of_each
@@ -51,7 +52,6 @@ PORTS = (20_000, 32_000)
 NO_ANSWER: Final = "it does not answer"
 _STOP_S: Final = 10.0
 """A server that has not stopped this long after SIGTERM is killed."""
-_SECRET_FILE: Final = "cluster-secret"
 _MEMORY: Final = "KOTOBA_MEMORY_BYTES_MAX"
 _CEILINGS: Final = ("KOTOBA_COLUMN_CACHE_BYTES_MAX", "KOTOBA_SEARCH_INDEX_BYTES_MAX")
 _POLL_S: Final = 0.02
@@ -250,7 +250,7 @@ class LocalCluster:
     @property
     def secret_file(self) -> Path:
         """The file with the cluster secret."""
-        return self.folder / _SECRET_FILE
+        return self.folder / SECRET_FILE
 
     @property
     def urls(self) -> list[str]:
@@ -475,7 +475,7 @@ def _check_folders(folders: Iterable[Path]) -> None:
 
 def _lasting_secret(folder: Path) -> str:
     """Return this folder's cluster secret, creating it on first use."""
-    path = folder / _SECRET_FILE
+    path = folder / SECRET_FILE
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not path.exists():
         path.touch(mode=0o600)

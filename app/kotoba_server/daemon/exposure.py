@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 from ipaddress import ip_address
 
+from kotoba_server.peers.keyring import is_public
 from kotoba_server.settings import NodeSettings
 
-__all__ = ["is_exposed", "missing_defences", "way_past_keys"]
+__all__ = ["is_exposed", "missing_defences"]
 
 
 def is_exposed(bound: Iterable[str]) -> bool:
@@ -23,20 +24,7 @@ def missing_defences(settings: NodeSettings) -> list[str]:
     if not has_tls and not settings.no_tls:
         missing.append("--tls-cert and --tls-key, or --no-tls if a proxy or the network encrypts")
     # With TLS, peers are served only at --peer-address, and authenticate by certificate.
-    if not has_tls and not settings.cluster_secret:
+    secret = settings.cluster_secret.get_secret_value() if settings.cluster_secret else ""
+    if not has_tls and is_public(secret):
         missing.append("KOTOBA_CLUSTER_SECRET (who is a peer)")
     return missing
-
-
-def way_past_keys(settings: NodeSettings) -> list[str]:
-    """Return a warning if users and API keys can be bypassed.
-
-    A server on the loopback interface may run without a cluster secret, but then its peers are not
-    authenticated and need no key.
-    """
-    if settings.cluster_secret or settings.tls_cert or not settings.peers:
-        return []
-    return [
-        "users or API keys without KOTOBA_CLUSTER_SECRET: anyone who reaches this server can pose "
-        "as a peer, and needs no password or key"
-    ]

@@ -9,6 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.common.scheduling.supervision import spawn
+from cluster_core.errors import Refused
+from cluster_core.migrations.ignored_credentials import refuse_ignored_credentials
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.composition import Mode, Running, running
 from kotoba_server.daemon.drain import DRAIN_REQUEST, DRAINED
@@ -44,7 +46,9 @@ def serve(given: dict[str, Any], *, is_standalone: bool = False) -> None:
         settings = load_settings(NodeSettings, given)
         check_folders(settings)
         nodes = [] if settings.processes is None else nodes_of(settings)
-    except SettingError as error:
+        for node in nodes or [settings]:  # before anything is written, even a permission
+            refuse_ignored_credentials(node.data_path, node.cluster_config().keys)
+    except (SettingError, Refused) as error:
         raise CommandFailed(str(error), exit_code=2) from None
     write_privately()
     configure_logs(settings.log_level, settings.log_format)

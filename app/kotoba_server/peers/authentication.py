@@ -27,9 +27,11 @@ During secret rotation a server accepts a second secret. It signs requests with 
 response with the secret that the request used.
 
 Without a secret the same protocol runs with a publicly known key and authenticates nothing.
+``keyring.py`` decides when that key is accepted.
 """
 
 import hmac
+from collections.abc import Callable, Iterable
 from functools import cached_property, lru_cache
 from hashlib import scrypt, sha256
 from secrets import token_hex
@@ -103,9 +105,12 @@ class ClusterSecret:
 
 
 class PeerAuthenticator:
-    """Issues challenges, verifies the proofs of incoming requests and rejects replays."""
+    """Issues challenges, verifies the proofs of incoming requests and rejects replays.
 
-    def __init__(self, *secrets: ClusterSecret) -> None:
+    ``secrets`` returns those that a caller may use at present.
+    """
+
+    def __init__(self, secrets: Callable[[], Iterable[ClusterSecret]]) -> None:
         self._secrets = secrets
         self._seen: dict[bytes, set[bytes]] = {}
         """Accepted proofs of the current challenge and of the previous one, which stays valid for
@@ -134,7 +139,7 @@ class PeerAuthenticator:
         return VerifiedProof(proof, rest.rpartition(b".")[2], secret)
 
     def _secret_of(self, mac: bytes, claim: bytes, path: str) -> ClusterSecret | None:
-        for secret in self._secrets:
+        for secret in self._secrets():
             if hmac.compare_digest(mac, secret.of_claim(claim, path)):
                 return secret
         return None

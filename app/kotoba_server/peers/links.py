@@ -33,12 +33,11 @@ from cluster_core.common.scheduling.supervision import Supervisor, report_failur
 from cluster_core.common.types import NodeId, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, TooLarge, Unavailable, Unreachable
-from kotoba_server.peers.authentication import PROOF_HEADER, ClusterSecret
+from kotoba_server.peers.authentication import PROOF_HEADER
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.duplex import SLOW_PEER_S
 from kotoba_server.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, FrameReader, frame_header
 from kotoba_server.peers.handshake import (
-    HELLO,
     NODE_HEADER,
     STREAM,
     decode_welcome,
@@ -163,7 +162,6 @@ class LinkContext:
     receiver: Receiver
     calls: Calls
     streams: httpx.AsyncClient
-    secret: ClusterSecret
     hello: Callable[[], Hello]
     """Returns this server's current hello."""
     random: Random
@@ -360,12 +358,12 @@ class PeerLink:
             self._update_state()
 
     async def _greet(self) -> bytes:
-        """Send a hello, verify the responder, and return the session for the outgoing stream."""
+        """Send a hello, verify the responder, and return the proof for the outgoing stream."""
         ours = self._context.hello()
         if self.address == (ours.peer_address or ours.address):
             raise Unreachable("this server has its address now")
         hello = encode(msgspec.structs.replace(ours, seeks=self.peer))
-        answer = await self._context.calls.post(self.address, HELLO, hello)
+        answer, secret = await self._context.calls.greet(self.address, hello)
         try:
             welcome = decode_welcome(answer)
         except UNREADABLE:
@@ -373,11 +371,10 @@ class PeerLink:
         if welcome.hello.node_id != self.peer:
             raise Unreachable(f"{welcome.hello.node_id} has its address now")
         self.protocol = self._context.receiver.on_hello(welcome.hello)
-        return welcome.session
+        return secret.stream(welcome.session)
 
-    async def _stream(self, session: bytes, outbox: Outbox) -> KotobaError | ConnectionError:
+    async def _stream(self, proof: bytes, outbox: Outbox) -> KotobaError | ConnectionError:
         """Stream until the peer ends the request, and return its reason."""
-        proof = self._context.secret.stream(session)
         response = await self._context.streams.post(
             f"{self._context.scheme}://{self.address}{STREAM}",
             extensions={"chunks": outbox, "certified": name_of(self.peer)},

@@ -38,6 +38,7 @@ from kotoba_server.peers.authentication import (
 )
 from kotoba_server.peers.framing import FRAME_BYTES_MAX
 from kotoba_server.peers.handshake import CALL, HELLO, problem_of
+from kotoba_server.peers.keyring import PeerKeyring
 
 __all__ = ["create_peer_app", "error_response", "ok_response", "refusal_response"]
 
@@ -58,11 +59,13 @@ class HelloHandler(Protocol):
 class CallHandler(Protocol):
     """Executes one RPC and returns its encoded result."""
 
-    async def __call__(self, method: str, body: bytes, *, certified: NodeName | None) -> bytes: ...
+    async def __call__(
+        self, method: str, body: bytes, secret: ClusterSecret, *, certified: NodeName | None
+    ) -> bytes: ...
 
 
 def create_peer_app(
-    authenticator: PeerAuthenticator, on_hello: HelloHandler, on_call: CallHandler
+    keyring: PeerKeyring, on_hello: HelloHandler, on_call: CallHandler
 ) -> Starlette:
     """Build the application. The handlers get the name in the peer's TLS certificate, if any."""
 
@@ -75,7 +78,10 @@ def create_peer_app(
     async def call(request: Request) -> Response:
         """Execute an RPC that needs no stream, as during bootstrap and join."""
         method, body = request.path_params["method"], await _verified_body(request)
-        return ok_response(await on_call(method, body, certified=request.get("certified")))
+        proof: VerifiedProof = request.state.proof
+        return ok_response(
+            await on_call(method, body, proof.secret, certified=request.get("certified"))
+        )
 
     routes = [
         Route(path, partial(_authenticated, handler=handler), methods=["POST"])
@@ -83,7 +89,8 @@ def create_peer_app(
     ]
     app = Starlette(routes=routes, exception_handlers={404: _unknown_path, 405: _wrong_method})
     app.router.redirect_slashes = False
-    app.state.authenticator = authenticator
+    app.state.keyring = keyring
+    app.state.authenticator = PeerAuthenticator(keyring.verifying)
     return app
 
 
@@ -100,6 +107,7 @@ async def _authenticated(
     else:
         request.state.proof = proof
         try:
+            request.app.state.keyring.require_accepted(proof.secret)
             response = await handler(request)
         except Exception as error:
             response = error_response(path, error)

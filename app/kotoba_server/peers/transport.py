@@ -42,14 +42,11 @@ from cluster_core.errors import (
 from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome
 from kotoba_server.http.exchange import FastPath
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, ProtocolFactory, Receive, Scope, Send
-from kotoba_server.peers.authentication import (
-    PROOF_HEADER,
-    ClusterSecret,
-    PeerAuthenticator,
-)
+from kotoba_server.peers.authentication import PROOF_HEADER, ClusterSecret
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.duplex import DuplexTransport, socket_options
 from kotoba_server.peers.handshake import CALL, NODE_HEADER, STREAM, decode_hello, encode
+from kotoba_server.peers.keyring import PeerKeyring
 from kotoba_server.peers.links import Inbound, LinkContext, PeerLink
 from kotoba_server.peers.routes import (
     create_peer_app,
@@ -73,10 +70,10 @@ has missed three keep-alives.
 class HttpTransport:
     """:class:`~cluster_core.common.ports.Transport` over HTTP/1.1.
 
-    ``app`` serves every path outside ``/internal/`` and may be set until :meth:`listen`. An empty
-    ``secret`` accepts any peer and is for development only. ``accepted_secret`` is also accepted,
-    for secret rotation. ``peer_address`` is a separate address for peers; with ``tls`` they are
-    served only there.
+    ``app`` serves every path outside ``/internal/`` and may be set until :meth:`listen`. Without a
+    ``secret``, any peer is accepted while the cluster is open (``keyring.py``). ``accepted_secret``
+    is also accepted, for secret rotation. ``peer_address`` is a separate address for peers; with
+    ``tls`` they are served only there.
 
     A peer that is silent for an election timeout is down, so an idle stream sends keep-alives,
     checked every third tick.
@@ -99,10 +96,9 @@ class HttpTransport:
         """The cluster that uses this transport adopts it."""
         self.prompt: FastPath | None = None
         """Fast-path handler that sees simple requests before ``app``. Set it before listening."""
-        self._secret = ClusterSecret(secret)
-        also = [ClusterSecret(accepted_secret)] if accepted_secret else []
-        authenticator = PeerAuthenticator(self._secret, *also)
-        self._peer_app = create_peer_app(authenticator, self._on_hello, self._on_call)
+        self.keyring = PeerKeyring(secret, accepted_secret, has_certificates=tls is not None)
+        """The cluster that uses this transport gives it the generated secret."""
+        self._peer_app = create_peer_app(self.keyring, self._on_hello, self._on_call)
         self._random = random
         self._keep_alive_s = KEEP_ALIVE_TICKS * config.tick_ms / 1000
         self._silence_s = config.election_ticks * config.tick_ms / 1000
@@ -261,7 +257,6 @@ class HttpTransport:
             receiver=self._receiver,
             calls=self._rpc_client(),
             streams=self._http_client(),
-            secret=self._secret,
             hello=self._own_hello,
             random=self._random,
             silence_s=self._silence_s,
@@ -276,7 +271,7 @@ class HttpTransport:
     def _rpc_client(self) -> Calls:
         client = self._http_client()
         if self._calls is None:
-            self._calls = Calls(self._secret, client, self._scheme)
+            self._calls = Calls(self.keyring, client, self._scheme)
         return self._calls
 
     def _http_client(self) -> httpx.AsyncClient:
@@ -339,10 +334,14 @@ class HttpTransport:
             response = ok_response(b"", close=True)
         await response(scope, receive, send)
 
-    async def _on_call(self, method: str, body: bytes, *, certified: NodeName | None) -> bytes:
+    async def _on_call(
+        self, method: str, body: bytes, secret: ClusterSecret, *, certified: NodeName | None
+    ) -> bytes:
         if self._receiver is None or self._closed:
             raise Unavailable("this server is stopping")
-        return await self._receiver.on_call(method, body, certified=certified)
+        return await self._receiver.on_call(
+            method, body, certified=certified, is_anonymous=self.keyring.is_anonymous(secret)
+        )
 
     def _on_hello(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
         """Accept a hello, or raise the reason for refusing it.

@@ -105,10 +105,11 @@ class _ProcessSettings(BaseSettings):
     admin_key_file: Path | None = setting_field(None, Subject.COMMON)
     """File with the API key of the first admin, the same on all servers that create the cluster:
     256 random bits, as from `openssl rand -hex 32`. Every client then needs a key from the start.
-    An existing cluster ignores it."""
+    An open cluster adopts it; one that has users or keys ignores it."""
     auth_file: Path | None = setting_field(None, Subject.COMMON)
     """File with name/password of the first admin user, the same on all servers that create the
-    cluster. Every client then needs credentials from the start. An existing cluster ignores it."""
+    cluster. Every client then needs credentials from the start. An open cluster adopts it; one
+    that has users or keys ignores it."""
     bolt: bool = setting_field(True, Subject.NETWORK)
     """Listen for Bolt; --no-bolt turns it off. On a data folder that a release before 0.10.0
     created, Bolt is off unless this option or --bolt-address is given."""
@@ -141,7 +142,7 @@ class _ProcessSettings(BaseSettings):
     cluster_secret: SecretStr | None = setting_field(None, Subject.SECURITY)
     """Secret of at least 16 characters that all servers share; peers without it are refused. Prefer
     --cluster-secret-file or the variable, because every user of the machine can read a command
-    line."""
+    line. Default: the cluster generates one into the file cluster-secret of each data folder."""
     cluster_secret_file: Path | None = setting_field(None, Subject.SECURITY)
     """File that contains only the cluster secret."""
     accepted_secret: SecretStr | None = setting_field(None, Subject.SECURITY)
@@ -453,7 +454,7 @@ class NodeSettings(CoreSettings, _ProcessSettings):
 
     @property
     def first_user(self) -> tuple[str, str] | None:
-        """The name and password of the administrator with which a new cluster is founded."""
+        """The name and password of the administrator that a new or open cluster adopts."""
         if self.auth_file is not None:
             return parse_auth(read_secret(self.auth_file))
         return None if self.auth is None else parse_auth(self.auth.get_secret_value())

@@ -61,6 +61,7 @@ __all__ = [
     "Swap",
     "Table",
     "size_of",
+    "stored_credentials",
 ]
 
 log = logging.getLogger("kotoba.keys")
@@ -498,6 +499,12 @@ class CredentialTable:
     def _newest(self, evaluation: Evaluation) -> Table:
         value = evaluation.plain(keys.state(META_GROUP, _TABLE))
         return self._founded if value is None else _decode_table(value)
+
+
+def stored_credentials(get: Callable[[bytes], bytes | None]) -> Credentials:
+    """Return the credentials in a store's data; none if those of the founding are unchanged."""
+    value = get(keys.state(META_GROUP, _TABLE))
+    return Credentials() if value is None else _decode_table(value).credentials
 
 
 def size_of(accounts: Accounts) -> int:

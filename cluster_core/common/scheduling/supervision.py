@@ -25,7 +25,7 @@ from cluster_core.common.reports.status import TaskStatus
 from cluster_core.common.scheduling.pauses import DoublingPause
 from cluster_core.errors import StorageDamaged
 
-__all__ = ["Supervisor", "is_crash", "report_failure", "spawn"]
+__all__ = ["Supervisor", "Work", "is_crash", "report_failure", "spawn"]
 
 BACKOFF_S_MIN: Final = 0.1
 BACKOFF_S_MAX: Final = 10.0

@@ -32,6 +32,12 @@ V0_10_HELD_LOCKS: Final = 14
 V0_10_GRANTS_COUNT: Final = 14
 """Dormant grants are stored as denials, and the grants of later commands count."""
 
+V0_10_LATE_ADMINISTRATOR: Final = 14
+"""An open cluster adopts the admin key and the first user that a server is given."""
+
+V0_10_GENERATED_SECRET: Final = 14
+"""A secured cluster without a configured secret refuses the public key."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

@@ -85,7 +85,6 @@ Code = Literal[
     "follower_silent",
     "query_log_failed",
     "insecure",
-    "keys_bypassed",
     "oidc_differs",
     "oidc_unreachable",
     "plugins_differ",
@@ -131,8 +130,8 @@ class Surroundings(msgspec.Struct, array_like=True):
 
     lacks: list[str] = []
     """Short descriptions of the protections missing from a server that other machines can reach."""
-    keys_bypassed: bool = False
-    """True if any client can pose as a peer, and so bypass API keys."""
+    retired: bool = False
+    """Unused. It stays because fields are read by position."""
     certificate: Certificate | None = None
     oidc_fingerprint: str = ""
     """A hash of the single sign-on settings; empty without any."""

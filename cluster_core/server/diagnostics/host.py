@@ -12,7 +12,6 @@ from cluster_core.topology.membership.handshake import SUPPORTED_UPGRADE
 __all__ = [
     "certificates",
     "insecure",
-    "keys_bypassed",
     "plugins_differ",
     "query_log_failed",
     "release_refused",
@@ -54,23 +53,6 @@ def query_log_failed(facts: Facts) -> Iterator[Issue]:
                 command="df -h",
                 nodes=[name],
             )
-
-
-def keys_bypassed(facts: Facts) -> Iterator[Issue]:
-    open_ones = [
-        name_of(node)
-        for node, report in sorted(facts.reports.items())
-        if report.surroundings.keys_bypassed
-    ]
-    if open_ones:
-        yield Issue(
-            code="keys_bypassed",
-            severity="warning",
-            summary=f"any client of {listed(open_ones)} can pose as a peer and needs no API key",
-            action="Start all servers with the same KOTOBA_CLUSTER_SECRET; generate one with",
-            command="openssl rand -hex 32",
-            nodes=open_ones,
-        )
 
 
 def certificates(facts: Facts) -> Iterator[Issue]:

@@ -66,7 +66,6 @@ _RULES: Final[tuple[_Rule, ...]] = (
     backups.pin_old,
     host.certificates,
     host.insecure,
-    host.keys_bypassed,
     sign_on.oidc_differs,
     sign_on.oidc_unreachable,
     host.plugins_differ,

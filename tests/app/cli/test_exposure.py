@@ -9,7 +9,7 @@ import pytest
 
 from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
-from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
+from kotoba_server.daemon.exposure import is_exposed, missing_defences
 from kotoba_server.settings import NodeSettings, load_settings
 
 SECRET = "sixteen letters!"
@@ -36,6 +36,11 @@ def test_keys_tls_and_peer_authentication_are_needed(tmp_path: Path) -> None:
 def test_external_encryption_still_needs_keys_and_a_secret() -> None:
     assert missing(no_tls=True) == ["--admin-key-file", "KOTOBA_CLUSTER_SECRET"]
     assert missing(no_tls=True, admin_key=KEY, cluster_secret=SECRET) == []
+
+
+def test_the_formerly_public_secret_counts_as_missing() -> None:
+    given = {"no_tls": True, "admin_key": KEY, "cluster_secret": "known-to-everybody"}
+    assert missing(**given) == ["KOTOBA_CLUSTER_SECRET"]
 
 
 def test_empty_credentials_count_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -97,34 +102,6 @@ def test_an_insecure_server_warns_for_as_long_as_it_runs(tmp_path: Path) -> None
         (said,) = httpx.get(f"{cluster.urls[0]}/v1/status").json()["cautions"]
         assert said.startswith("insecure: reachable from other machines without --admin-key-file")
         assert said in cluster.nodes["node1"].log.read_text()
-
-
-def test_api_keys_are_effective_only_with_peer_authentication() -> None:
-    def is_open(**given: object) -> bool:
-        return bool(way_past_keys(load_settings(NodeSettings, given)))
-
-    peers = ["127.0.0.1:8081"]
-    assert is_open(peers=peers)
-    assert not is_open(), "nobody is let in as a node"
-    assert not is_open(peers=peers, cluster_secret=SECRET)
-    assert not is_open(peers=peers, tls_ca="ca.crt", peer_address="127.0.0.1:7080", **TLS)
-
-
-@pytest.mark.slow
-@pytest.mark.process
-def test_a_server_warns_that_its_api_keys_can_be_bypassed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As soon as there are any."""
-    monkeypatch.setattr("kotoba_server.daemon.dev_cluster._lasting_secret", lambda folder: "")
-    with LocalCluster(2, folder=tmp_path, options={"partition_count": 4}) as cluster:
-        cluster.wait_ready()
-        status = f"{cluster.urls[0]}/v1/status"
-        assert httpx.get(status).json()["cautions"] == []
-        first = httpx.post(f"{cluster.urls[0]}/v1/keys", json={"name": "ops", "role": "admin"})
-        bearer = {"Authorization": f"Bearer {first.json()['key']}"}
-        (said,) = httpx.get(status, headers=bearer).json()["cautions"]
-        assert said.startswith("users or API keys without KOTOBA_CLUSTER_SECRET")
 
 
 @pytest.mark.slow

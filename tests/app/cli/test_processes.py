@@ -125,15 +125,18 @@ def test_dev_keeps_its_data_unless_it_is_temporary(tmp_path: Path) -> None:
             env=os.environ | variables,
         )
 
-    def add_node(*options: str) -> tuple[Path, int]:
+    def add_node(*options: str, auth: tuple[str, str] | None = None) -> tuple[Path, int]:
         """Return the folder that the first line names, and the number of nodes."""
         port = free_ports(1)[0]
-        with start(f"--port={port}", *options) as process:
+        variables = {"KOTOBA_AUTH": "/".join(auth)} if auth else {}
+        with start(f"--port={port}", *options, **variables) as process:
             try:
                 assert process.stdout is not None
                 first, *_ = _read_until(process.stdout, "Ctrl-C stops").splitlines()
                 add = {"statement": "CREATE () WITH 1 AS one MATCH (n) RETURN count(n)"}
-                reply = httpx.post(f"http://127.0.0.1:{port}/v1/cypher", json=add, timeout=START_S)
+                url = f"http://127.0.0.1:{port}/v1/cypher"
+                assert not auth or httpx.post(url, json=add, timeout=START_S).status_code == 401
+                reply = httpx.post(url, json=add, auth=auth, timeout=START_S)
             finally:
                 process.terminate()
             assert process.wait(START_S) == 0
@@ -142,13 +145,8 @@ def test_dev_keeps_its_data_unless_it_is_temporary(tmp_path: Path) -> None:
     assert add_node() == (tmp_path / "dev-data", 1)
     temporary, count = add_node("--temporary")
     assert (temporary.exists(), count) == (False, 1)
-    with start(f"--port={free_ports(1)[0]}", KOTOBA_AUTH="ada/a long password") as process:
-        try:
-            assert "would ignore KOTOBA_AUTH" in process.communicate(timeout=2 * START_S)[0]
-        finally:
-            process.kill()
-    assert process.returncode == 2
     assert add_node() == (tmp_path / "dev-data", 2)
+    assert add_node(auth=("ada", "a long password")) == (tmp_path / "dev-data", 3)
 
 
 def test_output_that_an_ascii_locale_lacks_is_escaped(

@@ -88,7 +88,9 @@ class Node:
     def on_peer_down(self, peer: str) -> None:
         self.events.append(f"{peer} down")
 
-    async def on_call(self, method: str, body: bytes, *, certified: str | None = None) -> bytes:
+    async def on_call(
+        self, method: str, body: bytes, *, certified: str | None = None, is_anonymous: bool = False
+    ) -> bytes:
         assert self.answer is not None
         self.certified = certified
         return await self.answer(method, body)

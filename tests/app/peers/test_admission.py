@@ -14,10 +14,11 @@ from cluster_core.common.ports import Hello, Protocols
 from cluster_core.errors import InvalidRequest, Refused
 from cluster_core.topology.membership.handshake import SPOKEN, Welcome
 from kotoba_server.http.server import Receive, Scope, Send
-from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER, ClusterSecret
+from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.framing import FRAME_BYTES_MAX, frame_header
 from kotoba_server.peers.handshake import HELLO, NODE_HEADER, STREAM
+from kotoba_server.peers.keyring import PeerKeyring
 from tests.app.peers.nodes import CALL_S, SECRET, Node, closing, exchange, known, pair, until
 from tests.waiting import idle
 
@@ -187,7 +188,8 @@ class Impostor:
 
     def __init__(self, target: Node, *, secret: str = SECRET, store: str = "store of b") -> None:
         self.target = target
-        self.secret = ClusterSecret(secret)
+        self.keyring = PeerKeyring(secret)
+        self.secret = self.keyring.signing()[0]
         self.hello = Hello(SPOKEN, "c1", "b", store)
         self.client = httpx.AsyncClient(trust_env=False)
         self.queues: list[asyncio.Queue[bytes]] = []
@@ -195,7 +197,7 @@ class Impostor:
 
     async def greet(self) -> bytes:
         """The session that it is given."""
-        calls = Calls(self.secret, self.client)
+        calls = Calls(self.keyring, self.client)
         answer = await calls.post(
             self.target.address, HELLO, msgspec.msgpack.encode(self.hello), timeout=CALL_S
         )
@@ -226,7 +228,7 @@ async def test_a_malformed_hello_is_refused() -> None:
     a, b = Node("a"), Node("b")
     async with closing(a), httpx.AsyncClient(trust_env=False) as client:
         await a.start(b)
-        calls = Calls(ClusterSecret(SECRET), client)
+        calls = Calls(PeerKeyring(SECRET), client)
         for body in (b"", b"\x94\x02\xa1\xff\xa1b\xa1b"):  # the second is no UTF-8
             with pytest.raises(InvalidRequest, match="no hello"):
                 await calls.post(a.address, HELLO, body, timeout=CALL_S)
@@ -307,7 +309,7 @@ async def test_captured_traffic_cannot_be_replayed() -> None:
     async with closing(b, c), httpx.AsyncClient(transport=Tapped(), trust_env=False) as tapped:
         await b.transport.listen(b.address, b)
         await c.transport.listen(c.address, c)
-        calls = Calls(ClusterSecret(SECRET), tapped)
+        calls = Calls(PeerKeyring(SECRET), tapped)
         assert (
             await calls.post(b.address, "/internal/v1/call/x", b"please", timeout=CALL_S) == b"done"
         )

@@ -8,7 +8,7 @@ PATH = "/internal/v1/call/x"
 
 
 def test_a_proof_is_accepted_only_once() -> None:
-    door = PeerAuthenticator(SECRET)
+    door = PeerAuthenticator(lambda: [SECRET])
     proof = SECRET.ask(door.challenge, PATH, b"body")
     asked = door.admit(proof, PATH)
     assert asked is not None
@@ -18,7 +18,7 @@ def test_a_proof_is_accepted_only_once() -> None:
 
 
 def test_a_proof_is_bound_to_its_path_server_and_secret() -> None:
-    door, other = PeerAuthenticator(SECRET), PeerAuthenticator(SECRET)
+    door, other = PeerAuthenticator(lambda: [SECRET]), PeerAuthenticator(lambda: [SECRET])
     assert door.admit(SECRET.ask(door.challenge, PATH, b""), PATH + "y") is None
     assert door.admit(SECRET.ask(other.challenge, PATH, b""), PATH) is None
     assert door.admit(SECRET.ask(b"", PATH, b""), PATH) is None
@@ -26,7 +26,7 @@ def test_a_proof_is_bound_to_its_path_server_and_secret() -> None:
 
 
 def test_no_part_of_a_proof_can_be_changed() -> None:
-    door = PeerAuthenticator(SECRET)
+    door = PeerAuthenticator(lambda: [SECRET])
     proof = SECRET.ask(door.challenge, PATH, b"")
     for place in range(len(proof)):
         changed = proof[:place] + bytes([proof[place] ^ 1]) + proof[place + 1 :]
@@ -37,7 +37,7 @@ def test_no_part_of_a_proof_can_be_changed() -> None:
 
 
 def test_the_replay_cache_is_bounded_and_accepts_calls_in_flight() -> None:
-    door = PeerAuthenticator(SECRET)
+    door = PeerAuthenticator(lambda: [SECRET])
     first = door.challenge
     late, too_late = SECRET.ask(first, PATH, b""), SECRET.ask(first, PATH, b"")
     for _ in range(authentication.CALLS_PER_CHALLENGE):

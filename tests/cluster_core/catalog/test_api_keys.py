@@ -101,8 +101,8 @@ async def test_an_existing_cluster_keeps_its_keys_despite_server_settings(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     for founded_with, given_now, said in (
-        (FOUNDER, SHOP, "another admin key"),
-        (b"", SHOP, "without an admin key"),
+        (FOUNDER, SHOP, "other credentials"),
+        (b"", b"", ""),
         (FOUNDER, FOUNDER, ""),
         (FOUNDER, b"", ""),
     ):

@@ -399,10 +399,6 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [("warning", "insecure", "other machines reach node1 without TLS; keys")],
     ),
     (
-        around("node1", [], True),
-        [("warning", "keys_bypassed", "any client of node1 can pose as a peer")],
-    ),
-    (
         with_report("node1", surroundings=Surroundings(oidc_fingerprint="0a1b")),
         [("warning", "oidc_differs", "the servers have different single sign-on settings: 0a1b")],
     ),

@@ -7,7 +7,7 @@ import socket
 import sys
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -16,7 +16,6 @@ from rich.console import Console
 from rich.table import Table
 
 from cluster_core.common.versioning.data_format import has_data
-from kotoba_client import Client, KotobaError
 from kotoba_server.command_errors import CommandFailed
 from kotoba_server.daemon.bolt_port import BOLT_PORT, has_listener
 from kotoba_server.daemon.dev_cluster import (
@@ -90,7 +89,6 @@ def dev(
             while not (stopped.is_set() or startup.poll()):
                 stopped.wait(POLL_S)
             if not stopped.is_set():
-                _check_first_user(cluster)
                 _introduce(console, cluster, startup.elapsed_s)
                 _watch(cluster, stopped)
             console.print("stopping …")
@@ -140,18 +138,6 @@ def _free_bolt_port(console: Console, count: int) -> int:
 
 def _has_first_user() -> bool:
     return any(os.environ.get(name, "") not in ("", "none") for name in _FIRST_USER)
-
-
-def _check_first_user(cluster: LocalCluster) -> None:
-    """Only a new cluster takes the first user. Do not let one that was kept run open instead."""
-    if _has_first_user():
-        with suppress(KotobaError), Client(cluster.urls[0]) as anonymous:
-            anonymous.status()
-            raise CommandFailed(
-                f"the cluster in {cluster.folder} was created without a password, and would "
-                f"ignore KOTOBA_AUTH; {_ANOTHER_CLUSTER}",
-                exit_code=2,
-            )
 
 
 def _check_sign_on(oidc_file: Path, *, is_new: bool) -> None:

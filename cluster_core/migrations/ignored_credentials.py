@@ -1,0 +1,54 @@
+"""Refuses to start with credentials that an earlier release has been ignoring.
+
+Up to 0.9.0, an open cluster ignored a configured admin key or first user. Adopting them at an
+upgrade would lock out its programs for good, so the operator has to choose. A start without them
+raises the folder's format, and a later start with them adopts them. That takes two changes of the
+settings, which no automatic restart makes.
+"""
+
+from contextlib import suppress
+from pathlib import Path
+
+from cluster_core.catalog.access.credential_table import stored_credentials
+from cluster_core.catalog.access.first_administrator import initial_credentials
+from cluster_core.catalog.servers.identity import Identity
+from cluster_core.common.config import KeyConfig
+from cluster_core.common.versioning.data_format import (
+    OLDEST_READ,
+    declared_format,
+    format_of,
+    has_data,
+)
+from cluster_core.common.versioning.versions import V0_10_LATE_ADMINISTRATOR
+from cluster_core.errors import KotobaError, Refused
+
+__all__ = ["refuse_ignored_credentials"]
+
+
+def refuse_ignored_credentials(folder: Path, config: KeyConfig) -> None:
+    """Raise Refused if ``folder`` has an open cluster of an earlier release. Changes no file."""
+    is_earlier = OLDEST_READ <= (declared_format(folder) or 0) < format_of(V0_10_LATE_ADMINISTRATOR)
+    if not (config.has_administrator and is_earlier and has_data(folder) and _is_open(folder)):
+        return
+    given = {"KOTOBA_AUTH": config.first_user, "the admin key": config.admin}
+    what = " and ".join(name for name, value in given.items() if value)
+    raise Refused(
+        f"this cluster is open, because earlier releases ignored {what}. Adopting credentials "
+        "cannot be undone, and locks out the programs that send none, so the data folder is "
+        f"unchanged. To stay open, start without {what}. To adopt, do the same, wait until all "
+        f"servers run this release and are ready, and then restart with {what}"
+    )
+
+
+def _is_open(folder: Path) -> bool:
+    """If the store is unreadable, a cluster that was founded open counts as open."""
+    from cluster_core.storage.volume import FolderVolume
+
+    volume = FolderVolume(folder)
+    _, identity = Identity.find_in(volume.load_identity()) or (None, None)
+    cluster = identity.initial_cluster if identity else None
+    if cluster is None or not initial_credentials(cluster).is_open:
+        return False
+    with suppress(KotobaError, OSError), volume.peek() as get:
+        return stored_credentials(get).is_open
+    return True
