@@ -53,6 +53,8 @@ class CredentialsChanged(msgspec.Struct, array_like=True, frozen=True, tag=2):
     """The earlier state of the keys, users and roles that were changed or removed."""
     added: tuple[str, ...]
     """The labels of the new ones."""
+    dropped_database: str = ""
+    """The database whose drop has made this change, if any."""
 
 
 class _Retired(msgspec.Struct, array_like=True, frozen=True, tag=3):

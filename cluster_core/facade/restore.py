@@ -53,6 +53,7 @@ class RestoreApi(FacadeBase):
         cluster: str | None = None,
         as_of: Timestamp | None = None,
         with_keys: bool = False,
+        without_keys: bool = False,
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,
@@ -64,9 +65,12 @@ class RestoreApi(FacadeBase):
         It is created with ``partition_count`` (default: the backup's), or else must be empty.
 
         ``as_of`` defaults to the latest time that the backups cover. ``cluster`` selects one
-        cluster if the target holds several. ``with_keys`` also restores the API keys.
-        ``forget_keys`` skips the wait for the expiry of idempotency records that retries would not
-        find here.
+        cluster if the target holds several. ``forget_keys`` skips the wait for the expiry of
+        idempotency records that retries would not find here.
+
+        A cluster without credentials gets the backup's API keys, users and roles, and refuses one
+        database that needed any; ``without_keys`` opens the data to every client instead. Any other
+        cluster gets them only with ``with_keys``.
 
         Returns once the request is committed. Reads and writes are refused until :meth:`restoring`
         reports ``done``. Raises AlreadyExists if the database has data, NotFound if no complete
@@ -76,9 +80,11 @@ class RestoreApi(FacadeBase):
         archived = (source_database or self._name).lower()
         if is_one and with_keys:
             raise invalid_argument("with_keys", "applies only to the restore of a whole cluster")
+        if with_keys and without_keys:
+            raise invalid_argument("without_keys", "contradicts with_keys")
         if partition_count is not None and not 1 <= partition_count <= PARTITIONS_MAX:
             raise invalid_argument("partition_count", f"must be 1 to {PARTITIONS_MAX}")
-        request = RestoreRequest(target, cluster, as_of, forget_keys)
+        request = RestoreRequest(target, cluster, as_of, forget_keys, without_keys)
         try:
             existing = await self.node.databases.named(self._name, self._deadline(None))
         except NotFound:

@@ -66,7 +66,7 @@ def fail_over_to_a_standby(shell: Shell) -> None:
 
 def test_one_database_is_backed_up_restored_and_cloned(tmp_path: Path) -> None:
     backup = typed_in(BACKUP)[0].replace("/var/backups/shop", str(tmp_path / "backups"))
-    deny, *restores = (it.replace("/var", str(tmp_path)) for it in typed_in(RESTORE)[:4])
+    restores = [it.replace("/var", str(tmp_path)) for it in typed_in(RESTORE)[:3]]
     options = {"partition_count": 2, "backup_targets": tmp_path / "backups"}
     (tmp_path / "backups").mkdir()
     with LocalCluster(1, options=options) as cluster, Shell(tmp_path, {}) as shell:
@@ -81,9 +81,8 @@ def test_one_database_is_backed_up_restored_and_cloned(tmp_path: Path) -> None:
         shell.do("kotoba -d shop cypher 'CREATE (:Order)'")
         shell.do(backup)
         shell.do("kotoba databases drop shop --yes")
-        shell.do(deny)
         outputs = [shell.do(it) for it in restores]
-        assert ["DENY ACCESS ON" in output for output in outputs] == [True, False, False]
+        assert all("REVOKE DENY ACCESS ON" in output for output in outputs)
         opened = [re.findall(r"opened with (\d+) node", output) for output in outputs]
         assert opened == [["2"], ["1"], ["2"]]
         assert "large online 16" in " ".join(shell.do("kotoba databases").split())

@@ -41,7 +41,17 @@ def restore(
         ),
     ] = None,
     with_keys: Annotated[
-        bool, typer.Option("--with-keys", help="Also restore the backup's API keys and users.")
+        bool,
+        typer.Option(
+            "--with-keys", help="Add the backup's API keys and users to those of this cluster."
+        ),
+    ] = False,
+    without_keys: Annotated[
+        bool,
+        typer.Option(
+            "--without-keys",
+            help="Leave an open cluster open, although the backup has users or keys.",
+        ),
     ] = False,
     forget_keys: Annotated[
         bool,
@@ -78,8 +88,8 @@ def restore(
 
     The cluster does the work, and continues if this command or any server stops. It may have other
     servers and another number of partitions than the source. With --database, that database is
-    created, or must be empty. Without TARGET, this shows the status of the last restore.
-    See docs/operate/restore.md.
+    created, or must be empty. A cluster without users or API keys gets those of the backup. Without
+    TARGET, this shows the status of the last restore. See docs/operate/restore.md.
     """
     from kotoba_server.cli.commands.restore import begin, go_on, show
     from kotoba_server.connection.database import database
@@ -97,6 +107,10 @@ def restore(
         "with_keys": with_keys,
         "forget_keys": forget_keys,
     }
+    if with_keys and without_keys:
+        raise Misused("give only one of --with-keys and --without-keys")
+    if without_keys:
+        options["without_keys"] = True
     if (source, partitions) != (None, None) and database() is None:
         raise Misused("--from and --partitions go with --database, which names the new database")
     if source is not None or (target is not None and database() is not None):

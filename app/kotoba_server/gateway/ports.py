@@ -247,6 +247,7 @@ class Graph(CypherDatabase, Protocol):
         cluster: str | None = None,
         as_of: Timestamp | None = None,
         with_keys: bool = False,
+        without_keys: bool = False,
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,

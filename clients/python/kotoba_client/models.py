@@ -731,8 +731,8 @@ class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
     counts of rows, nodes and edges include those that are done."""
     other_databases_done: int | None = None
     is_unprotected: bool | None = None
-    """True if the backup has users or API keys that are not restored, and this cluster had none
-    when the restore began."""
+    """True if ``without_keys`` leaves out the backup's users and API keys, and this cluster had
+    none when the restore began."""
     notes: list[RestoreNote] | None = None
     estimated_bytes: int | None = None
     """The approximate disk space of one replica of the restored data, or 0 if unknown."""
@@ -751,9 +751,8 @@ class RestoreNote(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A restored definition that may differ from that of the restored moment."""
 
     message: str
-    """It begins with ``warning: `` if the command should run before the database opens."""
     command: str | None
-    """The shell command that changes it. Except for a warning, run it once the restore is done."""
+    """The shell command that changes it. Run it once the restore is done."""
 
 
 class RunningTransaction(Struct, frozen=True, kw_only=True, omit_defaults=True):

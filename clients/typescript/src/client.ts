@@ -5,7 +5,7 @@ import { Connection, type Parameters, type Patience, type Request } from "./conn
 import type { CredentialOptions } from "./credentials.js";
 import { type Table, tableOf } from "./cypher.js";
 import { databasePath } from "./database-paths.js";
-import { type KotobaError, NotFound, Truncated } from "./errors.js";
+import { KotobaError, NotFound, Truncated } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
 import { type Parse, toJson } from "./json.js";
 import {
@@ -736,6 +736,10 @@ export class Client {
    *
    * With `sourceDatabase`, or on a client of a database besides `neo4j`, only the client's database
    * is restored. It is created with `partitionCount`, or else must be empty.
+   *
+   * A cluster without credentials gets the backup's, unless `withoutKeys` is true. As it opens,
+   * {@link restoring} then throws `Unauthorized` for a client without them. Any other cluster gets
+   * them only with `withKeys`.
    */
   async restore(
     target: string,
@@ -743,6 +747,7 @@ export class Client {
       asOf,
       cluster,
       withKeys,
+      withoutKeys,
       forgetKeys,
       sourceDatabase,
       partitionCount,
@@ -750,6 +755,7 @@ export class Client {
       readonly asOf?: string;
       readonly cluster?: string;
       readonly withKeys?: boolean;
+      readonly withoutKeys?: boolean;
       readonly forgetKeys?: boolean;
       readonly sourceDatabase?: string;
       readonly partitionCount?: number;
@@ -760,11 +766,20 @@ export class Client {
       as_of: asOf,
       cluster,
       with_keys: withKeys,
+      without_keys: withoutKeys === true ? true : undefined,
       forget_keys: forgetKeys,
       source_database: sourceDatabase,
       partition_count: partitionCount,
     };
-    return (await this.request("POST", "/v1/restore", { body })) as Restore;
+    const restore = (await this.request("POST", "/v1/restore", { body })) as Restore;
+    if (restore.is_unprotected === true && withoutKeys !== true) {
+      await this.request("DELETE", "/v1/restore");
+      throw new KotobaError(
+        "the restore was given up, because this server's release would open the data to every " +
+          "client: upgrade it, create a user or key first, or pass withKeys",
+      );
+    }
+    return restore;
   }
 
   /** Returns the most recent restore. Throws `NotFound` if there has been none. */

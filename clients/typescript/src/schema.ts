@@ -476,6 +476,8 @@ export interface paths {
          *     database while the others serve. It is created, or else must be empty.
          *
          *     Reads and writes get 503 until the restore is `done`. The restore survives server failures.
+         *
+         *     A cluster without credentials gets the backup's as it opens, and then requires them here too.
          */
         post: operations["restore"];
         /**
@@ -5476,7 +5478,7 @@ export interface components {
             other_databases_done?: number | null;
             /**
              * Is Unprotected
-             * @description True if the backup has users or API keys that are not restored, and this cluster had none when the restore began.
+             * @description True if `without_keys` leaves out the backup's users and API keys, and this cluster had none when the restore began.
              */
             is_unprotected?: boolean | null;
             /** Notes */
@@ -5507,14 +5509,11 @@ export interface components {
          * @description A restored definition that may differ from that of the restored moment.
          */
         RestoreNote: {
-            /**
-             * Message
-             * @description It begins with `warning: ` if the command should run before the database opens.
-             */
+            /** Message */
             message: string;
             /**
              * Command
-             * @description The shell command that changes it. Except for a warning, run it once the restore is done.
+             * @description The shell command that changes it. Run it once the restore is done.
              */
             command: string | null;
         };
@@ -5541,10 +5540,16 @@ export interface components {
             as_of?: string | null;
             /**
              * With Keys
-             * @description Also restore the backup's API keys, users and roles. They are valid once the restore is done.
+             * @description Add the backup's API keys, users and roles to a cluster that has credentials. A cluster without any gets them unless `without_keys` is true.
              * @default false
              */
             with_keys?: boolean;
+            /**
+             * Without Keys
+             * @description Leave a cluster without credentials open to every client, although the backup has API keys or users.
+             * @default false
+             */
+            without_keys?: boolean;
             /**
              * Forget Keys
              * @description Open without waiting, although a retry with an `Idempotency-Key` from the last hour may then be executed again.

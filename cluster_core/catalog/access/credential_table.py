@@ -24,7 +24,7 @@ table get the conversion only with the cluster version, since earlier servers wo
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -32,7 +32,13 @@ from msgspec.structs import replace
 
 from cluster_core.catalog import journal
 from cluster_core.catalog.access.borrowing import require_borrowed_unchanged
-from cluster_core.catalog.access.denials import Denial, denials_for_copy, denials_in, united
+from cluster_core.catalog.access.denials import (
+    Denial,
+    denials_for_copy,
+    denials_for_past,
+    joined,
+    united,
+)
 from cluster_core.catalog.access.dormant_grants import marked, needs_conversion
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, ApiKey, Credentials, User
@@ -440,41 +446,32 @@ class CredentialTable:
     def proposed_aliases(self, evaluation: Evaluation) -> tuple[Alias, ...]:
         return self._newest(evaluation).accounts.aliases
 
-    def adopt(self, draft: Draft, evaluation: Evaluation, others: Credentials) -> None:
-        """Add the credentials of another cluster, as part of ``draft``. Ours win a conflict."""
-        before = self._newest(evaluation)
-        after = others.overlaid(before.credentials)
-        is_larger = len(after.labels()) > len(before.credentials.labels())
-        if is_larger and _keeps_invariants(before.credentials, after):
-            _write(draft, evaluation, before, after)
-
-    def protect(
+    def adopt(
         self,
         draft: Draft,
         evaluation: Evaluation,
-        restored: Accounts,
-        denials: Iterable[Denial],
+        restored: Credentials,
+        denials: Iterable[Denial] = (),
         *,
-        source: str,
-        name: str,
-    ) -> None:
-        """Add the denials on restored data, as part of ``draft``, which opens ``name``.
+        sources: Mapping[str, str],
+        is_past: bool = False,
+    ) -> list[Denial]:
+        """Add the credentials and denials of restored data, as part of ``draft``, which opens it.
 
-        They are ``denials``, those in ``restored``, and for a copy those that ``source`` has now.
-        The restored roles come with them: a built-in role that has gained a denial would count as
-        changed here, and so displace the backup's in :meth:`adopt`.
+        ``sources`` has the source of each restored database. A copy under another name inherits the
+        denials that its source has now. Returns the denials that were added for ``is_past``.
         """
-        before = self._newest(evaluation)
-        needed = denials_in(restored).union(denials)
-        if source != name:
-            needed |= denials_for_copy(before.accounts, source, name)
-        if needed:
-            merged = Credentials(accounts=Accounts(roles=restored.roles)).overlaid(
-                before.credentials
-            )
-            _write(
-                draft, evaluation, before, Credentials(before.keys, united(merged.accounts, needed))
-            )
+        before, needed = self._newest(evaluation), set(denials)
+        for name, source in sources.items():
+            if source != name:
+                needed |= denials_for_copy(before.accounts, source, name)
+        after = joined(before.credentials, restored)
+        accounts = united(after.accounts, needed)
+        barred = denials_for_past(accounts, sources) if is_past else []
+        after = Credentials(after.keys, united(accounts, barred))
+        if after.entries() != before.credentials.entries():
+            _write(draft, evaluation, before, after)
+        return barred
 
     def proposed(self, evaluation: Evaluation) -> Credentials:
         """Return the credentials with the changes in flight."""
@@ -494,7 +491,7 @@ class CredentialTable:
         before = self._newest(evaluation)
         accounts = before.accounts.without_database(name)
         if accounts != before.accounts:
-            _write(draft, evaluation, before, Credentials(before.keys, accounts))
+            _write(draft, evaluation, before, Credentials(before.keys, accounts), dropped=name)
 
     def _newest(self, evaluation: Evaluation) -> Table:
         value = evaluation.plain(keys.state(META_GROUP, _TABLE))
@@ -545,6 +542,8 @@ def _write(
     before: Table,
     after: Credentials,
     inert_users: tuple[User, ...] | None = None,
+    *,
+    dropped: str = "",
 ) -> Table:
     inert = before.inert_users if inert_users is None else inert_users
     inert = inert if after.is_open else ()
@@ -552,7 +551,8 @@ def _write(
     draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
     labels = set(before.credentials.labels())
     added = tuple(label for label in after.labels() if label not in labels)
-    change = journal.CredentialsChanged(draft.timestamp, before.credentials.without(after), added)
+    replaced = before.credentials.without(after)
+    change = journal.CredentialsChanged(draft.timestamp, replaced, added, dropped)
     journal.record(draft, evaluation, change, b"credentials/" + table.version.to_bytes(8, "big"))
     return table
 

@@ -14,7 +14,6 @@ from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp
 
 __all__ = [
     "STANDBY_PIN_PREFIX",
-    "WARNING_PREFIX",
     "BackupJobStatus",
     "BackupStatus",
     "ClusterStatus",
@@ -443,17 +442,12 @@ Obstacle = Literal["damaged", "differs", "waiting"]
 """The states from which an operator can force a restore to continue."""
 
 
-WARNING_PREFIX: Final = "warning: "
-"""Marks a :class:`RestoreNote` in its text, which a job keeps under a leader of any release."""
-
-
 class RestoreNote(msgspec.Struct, frozen=True):
     """A restored definition that may differ from that of the restored moment."""
 
     message: str
-    """It begins with `warning: ` if the command should run before the database opens."""
     command: str | None = None
-    """The shell command that changes it. Except for a warning, run it once the restore is done."""
+    """The shell command that changes it. Run it once the restore is done."""
 
 
 class RestoreStatus(msgspec.Struct, kw_only=True):
@@ -496,7 +490,7 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     """
     other_databases_done: int = 0
     is_unprotected: bool = False
-    """True if the backup has users or API keys that are not restored, and this cluster had none
+    """True if `without_keys` leaves out the backup's users and API keys, and this cluster had none
     when the restore began.
     """
     notes: list[RestoreNote] = []

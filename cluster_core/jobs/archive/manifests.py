@@ -94,6 +94,7 @@ class History(msgspec.Struct, frozen=True):
     since: Timestamp
     indexes: tuple[IndexLife, ...] = ()
     credentials: tuple[CredentialsChanged, ...] = ()
+    """A full backup also has those that the drop of a database has made since the last backup."""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

@@ -139,6 +139,12 @@ class BackupRepository:
                     return found, is_damaged
         return known, is_damaged
 
+    async def since(self, known: Manifest) -> list[Manifest]:
+        """Return ``known`` and all later readable backups of its cluster."""
+        cluster, upto = known.span.cluster, known.span.upto
+        later = [folder for folder in await self._folders(cluster) if time_of(folder) > upto]
+        return [known, *(await self._read(later)).backups]
+
     async def _folders(self, cluster: str | None) -> list[str]:
         return [
             f"{name}/{folder}"

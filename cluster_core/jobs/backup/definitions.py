@@ -45,6 +45,7 @@ def history_of(meta: Evaluation, span: Span, parts: Sequence[Part]) -> History |
     if (read := journal.read(meta, span.after or span.upto)) is None:
         return None
     databases = {part.database: part.name for part in parts}
+    drops = _drops_before(meta, read.since) if span.after is None else []
     return History(
         read.since,
         tuple(
@@ -52,8 +53,17 @@ def history_of(meta: Evaluation, span: Span, parts: Sequence[Part]) -> History |
             for database, name in databases.items()
             for life in _lives(meta.for_database(database), name, read)
         ),
-        tuple(it for it in read.changes if isinstance(it, journal.CredentialsChanged)),
+        (*drops, *(it for it in read.changes if isinstance(it, journal.CredentialsChanged))),
     )
+
+
+def _drops_before(meta: Evaluation, since: Timestamp) -> list[journal.CredentialsChanged]:
+    """No increment may cover the time before a full backup, and a restore needs its drops."""
+    read = journal.read(meta, 0)
+    changes = (it for it in read.changes if it.at <= since) if read else ()
+    return [
+        it for it in changes if isinstance(it, journal.CredentialsChanged) and it.dropped_database
+    ]
 
 
 def _lives(catalog: Evaluation, name: str, read: journal.Journal) -> Iterator[IndexLife]:

@@ -16,7 +16,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.partition_count import note_other_count
@@ -41,6 +40,7 @@ from cluster_core.graph.model.blocks import digest_of
 from cluster_core.jobs.archive.chains import sums_of
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest import notes
 from cluster_core.jobs.ingest.chain_cache import ChainCache
 from cluster_core.jobs.ingest.job import (
     JOB,
@@ -342,7 +342,7 @@ class IngestDriver:
         return await note()
 
     def _open(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
-        """Open the database.
+        """Open the database, together with the credentials and denials that protect it.
 
         This entry's timestamp is above every closed timestamp: each partition has responded since
         entering restore mode, and has closed nothing since.
@@ -360,14 +360,20 @@ class IngestDriver:
             conflicted = evaluation.definitions[index]
             drop_in(draft, conflicted)
             declare_in(draft, evaluation, conflicted)
-        source = job.archived or self._name
-        self._credentials.protect(
-            draft, evaluation, job.accounts, job.denials, source=source, name=self._name
+        barred = self._credentials.adopt(
+            draft,
+            evaluation,
+            job.credentials,
+            job.denials,
+            sources=job.sources(self._name),
+            is_past=job.is_past,
         )
-        return replace(job, state="opening")
+        remarks = notes.bounded([*notes.of_old_labels(barred), *job.notes]) if barred else job.notes
+        return replace(job, state="opening", notes=remarks, has_adopted=True)
 
     def _finish(self, job: IngestJob, evaluation: Evaluation, draft: Draft) -> IngestJob:
-        self._credentials.adopt(draft, evaluation, Credentials(job.api_keys, job.accounts))
+        if not job.has_adopted:
+            self._credentials.adopt(draft, evaluation, job.credentials, sources={})
         return replace(job, state="done")
 
 

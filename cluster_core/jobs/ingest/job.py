@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.access.denials import Denial
-from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiKey
+from cluster_core.catalog.credentials import NO_ACCOUNTS, PUBLIC, Accounts, ApiKey, Credentials
 from cluster_core.catalog.database_table import DatabaseId
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.reports.status import RestoreNote, RestoreState, RestoreStatus
@@ -209,6 +209,10 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     """For a restore: the approximate size of one replica of all that it loads."""
     partly_done: float = 0
     """While checking: the finished fractions of the partitions after ``done``, added up."""
+    is_past: bool = False
+    """True if the source's labels may have changed since ``as_of`` (``access/denials.py``)."""
+    has_adopted: bool = False
+    """True once the credentials are added. A leader of 0.9.0 adds them only after ``opening``."""
 
     @property
     def is_over(self) -> bool:
@@ -218,6 +222,14 @@ class IngestJob(msgspec.Struct, array_like=True, frozen=True):
     def is_bulk_load(self) -> bool:
         """An initial copy also has a name, but uses the checksum kind of a backup."""
         return bool(self.initial) and not self.source
+
+    @property
+    def credentials(self) -> Credentials:
+        return Credentials(self.api_keys, self.accounts)
+
+    def sources(self, name: str) -> dict[str, str]:
+        """Return the source of each database that opens with this job of the database ``name``."""
+        return {name: self.archived or name} | {other: other for other in self.others.names}
 
     @property
     def opens_at(self) -> Timestamp:

@@ -10,23 +10,22 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from cluster_core.catalog.access.denials import Denial, exposed_by_old_labels
+from cluster_core.catalog.access.denials import Denial
 from cluster_core.catalog.access.privilege_forms import Form, forms_of
 from cluster_core.catalog.credentials import (
     BUILT_IN_ROLES,
     Accounts,
     ApiKey,
     Credentials,
-    User,
     UserRole,
 )
 from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
-from cluster_core.common.reports.status import WARNING_PREFIX, RestoreNote
+from cluster_core.common.reports.status import RestoreNote
 from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.graph.model.temporal.types import Duration
 from cluster_core.jobs.archive.manifests import Manifest, Span
-from cluster_core.jobs.ingest.point_in_time import Revoked
+from cluster_core.jobs.ingest.revocations import Revoked
 from cluster_core.migrations.compatibility_level import LEVEL_LOST
 
 __all__ = [
@@ -116,23 +115,28 @@ def of_credentials(before: Credentials, after: Credentials, span: Span) -> Itera
             yield RestoreNote(message, _set_password(user.name))
 
 
-def of_revocations(revoked: Revoked, newest: Credentials) -> Iterator[RestoreNote]:
-    """List the credentials that were revoked later, and the privileges that are back."""
-    limits = {it.key.id: it.databases for it in revoked.credentials.accounts.limited_keys}
-    for key in revoked.keys:
-        fact = _key_fact(key, limits.get(key.id, ()))
-        yield RestoreNote(f"{fact.subject} was revoked later, and has expired", fact.add)
-    kept = set(_privileges(newest, newest.accounts.users))
-    names = {user.name for user in newest.accounts.users}
-    users = [user for user in revoked.credentials.accounts.users if user.name in names]
-    for fact in _privileges(revoked.credentials, users):
-        if fact not in kept:
-            yield RestoreNote(f"{fact.subject} was revoked later, and is back", fact.remove)
+def of_revocations(original: Accounts, revoked: Revoked, newest: Accounts) -> Iterator[RestoreNote]:
+    """List how the later revocations have changed ``original``. The commands run in this order."""
+    for limited in revoked.keys:
+        fact = _key_fact(limited.key, limited.databases)
+        yield RestoreNote(f"{fact.subject} was revoked later, or lost a database", fact.add)
+    old, new = (dict.fromkeys(_rights(it)) for it in (original, revoked.credentials.accounts))
+    for fact in reversed(new):
+        if fact not in old:
+            yield RestoreNote(f"{fact.subject} is added, because of a later change", fact.remove)
+    for fact in old:
+        if fact not in new:
+            yield RestoreNote(f"{fact.subject} was removed later, and is not restored", fact.add)
+    names, uids = {user.name for user in newest.users}, newest.user_names()
     for user in revoked.with_later_password:
         message = f"the user {user.name} has a password that was set later"
         yield RestoreNote(message, _set_password(user.name))
     for user in revoked.suspended:
-        what = "replaced or suspended" if user.name in names else "dropped"
+        what = (
+            "replaced or suspended"
+            if user.name in names or user.effective_uid in uids
+            else "dropped"
+        )
         message = f"the user {user.name} was {what} later, and is suspended"
         yield RestoreNote(message, _cypher(f"ALTER USER {backticked(user.name)} SET STATUS ACTIVE"))
 
@@ -156,48 +160,19 @@ def of_denials(
         yield RestoreNote(message, _cypher(f"GRANT ROLE {backticked(role)} TO {backticked(user)}"))
 
 
-def of_old_labels(
-    accounts: Accounts, existing: Accounts, databases: Iterable[str]
-) -> Iterator[RestoreNote]:
-    """Warn of the roles that will read in ``databases`` what a later label has hidden from them.
-
-    ``accounts`` are those after the restore. The command works at once, on the ``existing`` ones.
-    """
-    roles_by_scope: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
-    for role, exposed in sorted(exposed_by_old_labels(accounts, databases).items()):
-        roles_by_scope[tuple(exposed)].append(role)
-    stored, restored = {role.name for role in existing.roles}, accounts.roles_by_name()
-    for scope, roles in roles_by_scope.items():
-        missing = [restored[name] for name in roles if name not in stored]
-        databases_named, roles_named = (", ".join(map(backticked, it)) for it in (scope, roles))
-        statements = [
-            *(
-                f"CREATE ROLE {backticked(role.name)} IF NOT EXISTS"
-                for role in missing
-                if role.name not in BUILT_IN_ROLES
-            ),
-            f"DENY ACCESS ON DATABASE {databases_named} TO {roles_named}",
-            *(command for role in missing for command in _commands_for(role, existing)),
-        ]
+def of_old_labels(barred: Iterable[Denial]) -> Iterator[RestoreNote]:
+    """List the roles that are denied access to a copy of the past."""
+    databases_by_role: defaultdict[str, list[str]] = defaultdict(list)
+    for denial in barred:
+        databases_by_role[denial.role].append(denial.rule.database)
+    for role, databases in databases_by_role.items():
+        names = ", ".join(map(backticked, databases))
         yield RestoreNote(
-            f"{WARNING_PREFIX}the nodes in {', '.join(scope)} have their earlier labels, "
-            "so these roles can read there what a later label has hidden from them: "
-            f"{', '.join(roles)}. To keep them out until you have set those labels again, also on "
-            "nodes that were deleted since, run this now, and later REVOKE the DENY ACCESS",
-            _cypher("; ".join(statements)),
+            f"the role {role} is denied access to {', '.join(databases)}: it has a read rule on a "
+            "label, and the nodes there have their earlier labels. Repeat the later changes of "
+            "labels, also on nodes that were deleted since, and then let the role in",
+            _cypher(f"REVOKE DENY ACCESS ON DATABASE {names} FROM {backticked(role)}"),
         )
-
-
-def _commands_for(role: UserRole, existing: Accounts) -> list[str]:
-    """Give a new or built-in role the privileges of ``role``, its namesake in the backup.
-
-    A role that is created or changed during a restore displaces that namesake, and would otherwise
-    be left without its grants.
-    """
-    name, initial = backticked(role.name), BUILT_IN_ROLES.get(role.name, UserRole(role.name))
-    old, new = (dict.fromkeys(forms_of(it, existing.user_names())) for it in (initial, role))
-    revocations = [form.command(name, undoes=True) for form in old if form not in new]
-    return revocations + [form.command(name) for form in new if form not in old]
 
 
 def of_damage(readable: Span) -> RestoreNote:
@@ -268,10 +243,6 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
     scoped = [(key, ()) for key in credentials.keys]
     for key, databases in (*scoped, *((it.key, it.databases) for it in accounts.limited_keys)):
         yield _key_fact(key, databases)
-    for role in accounts.roles:
-        if role.name not in BUILT_IN_ROLES:
-            name = backticked(role.name)
-            yield _fact(f"the role {role.name}", f"CREATE ROLE {name}", f"DROP ROLE {name}")
     for user in accounts.users:
         subject, name = f"the user {user.name}", f"USER {backticked(user.name)}"
         yield _fact(subject, f"CREATE {name} {_SET_PASSWORD}", f"DROP {name}")
@@ -285,15 +256,18 @@ def _facts(credentials: Credentials) -> Iterator[_Fact]:
         form = f"ALIAS {backticked(alias.name)} FOR DATABASE"
         add = f"CREATE {form} {backticked(alias.target)}"
         yield _fact(f"the alias {alias.name} of {alias.target}", add, f"DROP {form}")
-    yield from _privileges(credentials, accounts.users)
+    yield from _rights(accounts)
 
 
-def _privileges(credentials: Credentials, users: Iterable[User]) -> Iterator[_Fact]:
-    user_names = credentials.accounts.user_names()
-    for role in credentials.accounts.roles_by_name().values():
+def _rights(accounts: Accounts) -> Iterator[_Fact]:
+    user_names = accounts.user_names()
+    for role in accounts.roles_by_name().values():
+        if role.name not in BUILT_IN_ROLES:
+            name = backticked(role.name)
+            yield _fact(f"the role {role.name}", f"CREATE ROLE {name}", f"DROP ROLE {name}")
         for form in forms_of(role, user_names):
             yield _privilege(form, role.name)
-    for user in users:
+    for user in accounts.users:
         for name in user.roles:
             subject = f"the role {name} of the user {user.name}"
             yield _granted(subject, f"ROLE {backticked(name)}", user.name)

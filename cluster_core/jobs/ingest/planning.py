@@ -15,7 +15,9 @@ from cluster_core.catalog.access.credential_table import (
 from cluster_core.catalog.access.denials import (
     Denial,
     denials_for_copy,
+    denials_for_past,
     denials_in,
+    joined,
     lost_memberships,
     missing_in,
     united,
@@ -47,8 +49,8 @@ from cluster_core.jobs.ingest.point_in_time import (
     credentials_at,
     history_at,
     indexes_at,
-    revoked,
 )
+from cluster_core.jobs.ingest.revocations import may_have_dropped, revoked, with_drops_undone
 from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.storage.keys import TIMESTAMP_MAX
@@ -75,6 +77,15 @@ class RestoreRequest(NamedTuple):
     cluster: str | None
     as_of: Timestamp | None
     forget_keys: bool
+    without_keys: bool
+
+
+class _Newest(NamedTuple):
+    """The newest readable backup of the restored cluster."""
+
+    backup: Manifest
+    is_damaged: bool
+    """True if a later one is damaged."""
 
 
 class RestorePlanner:
@@ -104,15 +115,16 @@ class RestorePlanner:
         last = chain.backups[-1]
         parts = {name: chain.of(name).backups[-1] for name in chain.databases()}
         own = parts.pop(DEFAULT_NAME, None)
+        newest = await self._newest(request, chain)
+        is_exposed = await self._would_expose(chain, newest.backup)
+        with_keys |= is_exposed and not request.without_keys
         credentials, remarks = Credentials(), list[RestoreNote]()
-        sources = self._accounts_around(chain)
         if with_keys:
-            credentials, newest, remarks = await self._credentials_of(request, chain)
-            await self._require_no_escape(credentials.accounts)
-            sources.append(newest)
+            credentials, remarks = await self._credentials_of(request, chain, newest)
+            self._require_no_escape(credentials.accounts)
+        sources = self._accounts_around(chain)
         denials, of_denials = self._denials_to_add(sources, denials_in, credentials)
-        warnings = self._label_warnings(chain.databases(), denials, credentials)
-        remarks = [*warnings, *remarks, *of_denials]
+        remarks += of_denials
         for name in chain.databases():
             remarks += _schema_notes(chain.of(name), name)
         knows_clients = with_keys if _has_credentials(last) else self._is_open()
@@ -123,7 +135,7 @@ class RestorePlanner:
             api_keys=credentials.keys,
             accounts=replace(credentials.accounts, aliases=_aliases_in(chain)),
             denials=denials,
-            is_unprotected=not with_keys and self._exposes(last),
+            is_unprotected=is_exposed and not with_keys,
         )
         if parts:
             wait_until = 0 if knows_clients or request.forget_keys else self._expiry(chain)
@@ -131,41 +143,57 @@ class RestorePlanner:
             job = replace(job, others=others, base=chain.backups[0].span.upto)
         for part in parts.values():
             self.of_part(job, part)  # refuse now what would block the restore later
+        if newest.is_damaged or chain.as_of < newest.backup.span.upto:
+            job, remarks[:0] = self._of_past(job, DEFAULT_NAME)
         return replace(self._bounded(job), notes=notes.bounded([*notes.of_level(last), *remarks]))
 
+    async def _newest(self, request: RestoreRequest, chain: Chain) -> _Newest:
+        repository = BackupRepository(self._targets.open(request.target))
+        return _Newest(*await repository.newest(chain.backups[-1]))
+
+    async def _would_expose(self, chain: Chain, newest: Manifest) -> bool:
+        """True if the data needed credentials then or later, and this cluster stores none.
+
+        The local key of an opened folder does not count, since a server of that folder ignores it.
+        """
+        own = await self._credentials.read(within(ASK_TIMEOUT_S))
+        return own.is_open and any(map(_has_credentials, (chain.backups[-1], newest)))
+
     async def _credentials_of(
-        self, request: RestoreRequest, chain: Chain
-    ) -> tuple[Credentials, Accounts, list[RestoreNote]]:
-        """Return the credentials to restore, the accounts of the newest backup, and notes.
+        self, request: RestoreRequest, chain: Chain, newest: _Newest
+    ) -> tuple[Credentials, list[RestoreNote]]:
+        """Return the credentials to restore, and notes.
 
         An open cluster also gets the later administrators, if they have replaced all others.
         """
-        last = chain.backups[-1]
-        latest, is_damaged = await BackupRepository(self._targets.open(request.target)).newest(last)
-        newest = self._credentials_at(latest, TIMESTAMP_MAX)
-        result = revoked(self._credentials_at(last, chain.as_of), newest, chain.as_of)
-        credentials, remarks = result.credentials, list(notes.of_revocations(result, newest))
+        last, databases = chain.backups[-1], chain.databases()
+        original = self._credentials_at(last, chain.as_of)
+        later = self._credentials_at(newest.backup, TIMESTAMP_MAX)
+        if may_have_dropped(original.accounts, later.accounts, databases):
+            backups = await BackupRepository(self._targets.open(request.target)).since(last)
+            accounts = with_drops_undone(later.accounts, backups, databases, chain.as_of)
+            later = Credentials(later.keys, accounts)
+        result = revoked(original, later, chain.as_of)
+        credentials = result.credentials
+        remarks = list(notes.of_revocations(original.accounts, result, later.accounts))
         if enclosing := _enclosing(chain):
             before, after = (self._credentials_at(one, one.span.upto) for one in enclosing)
             remarks += notes.of_credentials(before, after, last.span)
-        if is_damaged:
-            remarks.insert(0, notes.of_damage(latest.span))
-        administrators = newest.administrators()
-        remaining = {*credentials.administrators().labels()} & {*administrators.labels()}
-        if self._is_open() and not remaining:
-            credentials = credentials.overlaid(administrators)
-            remarks[:0] = notes.of_administrators(administrators)
-        return credentials, newest.accounts, remarks
+        if newest.is_damaged:
+            remarks.insert(0, notes.of_damage(newest.backup.span))
+        if self._own_credentials().is_open and not credentials.has_administrator:
+            credentials = _with_administrators(credentials, later.administrators())
+            remarks[:0] = notes.of_administrators(later.administrators())
+        return credentials, remarks
 
-    async def _require_no_escape(self, restored: Accounts) -> None:
+    def _require_no_escape(self, restored: Accounts) -> None:
         """An existing user displaces its namesake in the backup, and must not shed its denials."""
-        if denials := denials_in(restored):
-            own = await self._credentials.read(within(ASK_TIMEOUT_S))
-            for user, role in lost_memberships(restored, own.accounts, denials):
-                raise InvalidRequest(
-                    f"the user {user} of this cluster lacks the role {role}, whose denials "
-                    "restrict it in the backup: drop the user, or grant it a role of that name"
-                )
+        own = self._own_credentials().accounts
+        for user, role in lost_memberships(restored, own, denials_in(restored)):
+            raise InvalidRequest(
+                f"the user {user} of this cluster lacks the role {role}, whose denials "
+                "restrict it in the backup: drop the user, or grant it a role of that name"
+            )
 
     def _denials_to_add(
         self,
@@ -177,24 +205,23 @@ class RestorePlanner:
         needed = {denial for source in sources for denial in select(source)}
         if not needed:
             return (), []
-        accounts = restored.overlaid(self._own_credentials()).accounts
-        missing = missing_in(accounts, needed)
-        if missing and size_of(united(accounts, missing)) > ACCOUNTS_BYTES_MAX:
-            raise TooLarge(
-                "with the denials on the restored data, users and roles would exceed "
-                f"{ACCOUNTS_BYTES_MAX} bytes: revoke some, such as those on dropped databases",
-                limit=ACCOUNTS_BYTES_MAX,
-            )
+        accounts = joined(own := self._own_credentials(), restored).accounts
+        missing = missing_in(restored.overlaid(own).accounts, needed)
+        _require_room(accounts, missing)
         lost = {pair for source in sources for pair in lost_memberships(source, accounts, needed)}
         return tuple(missing), list(notes.of_denials(missing, sorted(lost), accounts))
 
-    def _label_warnings(
-        self, databases: Iterable[str], added: Iterable[Denial], restored: Credentials
-    ) -> list[RestoreNote]:
-        """Return the warnings for a copy of the past. Every backup is one, even the newest."""
-        own = self._own_credentials()
-        accounts = united(restored.overlaid(own).accounts, {*added, *denials_in(restored.accounts)})
-        return list(notes.of_old_labels(accounts, own.accounts, databases))
+    def _of_past(self, job: IngestJob, name: str) -> tuple[IngestJob, list[RestoreNote]]:
+        """Make ``job`` keep the roles with a rule on a label out of its databases.
+
+        The driver applies the rules of the opening. Those of now are in the job, so that its first
+        status has their notes, and a leader of 0.9.0 adds them too.
+        """
+        accounts = united(joined(self._own_credentials(), job.credentials).accounts, job.denials)
+        barred = denials_for_past(accounts, job.sources(name))
+        _require_room(accounts, barred)
+        job = replace(job, denials=(*job.denials, *barred), is_past=True)
+        return job, list(notes.of_old_labels(barred))
 
     def of_part(self, whole: IngestJob, part: Manifest) -> IngestJob:
         """Return the job for one of ``whole.others``, whose chain ends with ``part``."""
@@ -223,12 +250,19 @@ class RestorePlanner:
         """
         chain = await self._chain(request, archived)
         last = chain.backups[-1]
+        is_exposed = await self._would_expose(chain, (await self._newest(request, chain)).backup)
+        if is_exposed and not request.without_keys:
+            raise InvalidRequest(
+                f"`{archived}` needed a password or an API key, and this cluster is open to every "
+                "client: create a user or key first, restore the whole cluster, or give "
+                "--without-keys"
+            )
         count = partition_count or last.partition_count
         knows_clients = last.span.cluster == self._cluster_id or (
             self._is_open() and not _has_credentials(last)
         )
         job = self._job(request, chain, last, count, knows_clients=knows_clients)
-        job = replace(job, archived=archived, is_unprotected=self._exposes(last))
+        job = replace(job, archived=archived, is_unprotected=is_exposed)
         sources = self._accounts_around(chain)
         if name != archived:  # retries go to the original
             job = replace(job, is_copy=True, wait_until=0)
@@ -237,7 +271,7 @@ class RestorePlanner:
             sources, lambda accounts: denials_for_copy(accounts, archived, name), Credentials()
         )
         job = replace(job, denials=denials, estimated_bytes=_store_bytes(chain))
-        remarks[:0] = self._label_warnings([name], denials, Credentials())
+        job, remarks[:0] = self._of_past(job, name)
         remarks += _schema_notes(chain, name)
         require_room_for(len(job.indexes), self._config.limits)
         if name == DEFAULT_NAME:
@@ -255,8 +289,6 @@ class RestorePlanner:
             lambda accounts: denials_for_copy(accounts, source, name),
             Credentials(),
         )
-        if is_past:
-            remarks[:0] = self._label_warnings([name], denials, Credentials())
         names = set(map(name_of, indexes))
         remarks += notes.of_expiry(
             (policy for policy in snapshot.expiry if policy[0] in names), name
@@ -267,16 +299,18 @@ class RestorePlanner:
         if is_past and history_at(snapshot, as_of) is None:
             remarks.append(notes.NO_JOURNAL)
         require_room_for(len(indexes), self._config.limits)
-        return IngestJob(
+        job = IngestJob(
             as_of=as_of,
             cluster=self._cluster_id,
             indexes=indexes,
             archived=source,
             is_copy=True,
             owns_database=True,
-            notes=notes.bounded(remarks),
             denials=denials,
         )
+        if is_past:
+            job, remarks[:0] = self._of_past(job, name)
+        return replace(job, notes=notes.bounded(remarks))
 
     async def _chain(self, request: RestoreRequest, database: str | None) -> Chain:
         repository = BackupRepository(self._targets.open(request.target))
@@ -321,9 +355,6 @@ class RestorePlanner:
     def _expiry(self, chain: Chain) -> Timestamp:
         return chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
 
-    def _exposes(self, backup: Manifest) -> bool:
-        return _has_credentials(backup) and self._is_open()
-
     def _credentials_at(self, backup: Manifest, moment: Timestamp) -> Credentials:
         return self._credentials.converted(credentials_at(backup, moment))
 
@@ -351,6 +382,7 @@ def is_repeated(request: IngestJob, running: IngestJob) -> bool:
     """True if ``request`` repeats the one that began the unfinished job ``running``."""
     is_same = (running.target, running.initial) == (request.target, request.initial)
     is_same &= running.archived == request.archived and request.as_of in (0, running.as_of)
+    is_same &= running.is_unprotected == request.is_unprotected
     return is_same and running.state != "emptying"
 
 
@@ -389,6 +421,25 @@ def _require_compatible(
                 f"the backup has a different constraint on {path_of(one)}: drop the one of this "
                 "cluster, and restore again"
             )
+
+
+def _require_room(accounts: Accounts, added: list[Denial]) -> None:
+    if added and size_of(united(accounts, added)) > ACCOUNTS_BYTES_MAX:
+        raise TooLarge(
+            "with the denials on the restored data, users and roles would exceed "
+            f"{ACCOUNTS_BYTES_MAX} bytes: revoke some, such as those on dropped databases",
+            limit=ACCOUNTS_BYTES_MAX,
+        )
+
+
+def _with_administrators(credentials: Credentials, later: Credentials) -> Credentials:
+    """Add the administrators ``later``, each in place of its earlier self."""
+    accounts, uids = credentials.accounts, later.accounts.user_names()
+    users = tuple(user for user in accounts.users if user.effective_uid not in uids)
+    result = Credentials(credentials.keys, replace(accounts, users=users)).overlaid(later)
+    if not (result.has_administrator or result.is_open):
+        raise BackupDamaged("backup.json has users or API keys, but no administrator")
+    return result
 
 
 def _store_bytes(chain: Chain) -> int:

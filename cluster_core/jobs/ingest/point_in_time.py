@@ -3,30 +3,16 @@
 A manifest has those of the time when it was written, and a history that undoes later changes. If
 the history is missing or begins too late, they stay as they are, and the restore lists how they
 differ from the previous backup (``notes.py``).
-
-A restore never revives a credential: it compares with the newest backup, and disables what that
-lacks.
 """
 
-from typing import NamedTuple
-
-from msgspec.structs import replace
-
-from cluster_core.catalog.credentials import ApiKey, Credentials, User, id_of
+from cluster_core.catalog.credentials import ApiKey, Credentials, id_of
 from cluster_core.catalog.manifest_file import ArchivedIndex, ArchivedKey
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.types import Timestamp
 from cluster_core.graph.indexes.definitions import IndexDefinition, IndexState
 from cluster_core.jobs.archive.manifests import History, Manifest
 
-__all__ = [
-    "Revoked",
-    "building_at",
-    "credentials_at",
-    "history_at",
-    "indexes_at",
-    "revoked",
-]
+__all__ = ["building_at", "credentials_at", "history_at", "indexes_at"]
 
 
 def history_at(backup: Manifest, moment: Timestamp) -> History | None:
@@ -59,50 +45,6 @@ def credentials_at(backup: Manifest, moment: Timestamp) -> Credentials:
             if change.at > moment:
                 credentials = credentials.overlaid(change.replaced, dropping=change.added)
     return credentials
-
-
-class Revoked(NamedTuple):
-    """Credentials, with the later revocations applied."""
-
-    credentials: Credentials
-    keys: list[ApiKey]
-    """Those that have expired instead."""
-    suspended: list[User]
-    with_later_password: list[User]
-
-
-def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) -> Revoked:
-    """Disable what ``newest`` lacks. A key expires at ``moment``, and a user is suspended.
-
-    A user keeps a later password, unless it is that of a namesake. Users from before cluster
-    version 11 cannot be told apart, so one whose new password would gain a role is suspended.
-    """
-    result, accounts = Revoked(credentials, [], [], []), credentials.accounts
-    labels, later_users = set(newest.labels()), {it.name: it for it in newest.accounts.users}
-
-    def key(given: ApiKey) -> ApiKey:
-        if given.id in labels or (given.expires_at is not None and given.expires_at <= moment):
-            return given
-        result.keys.append(given)
-        return replace(given, expires_at=moment)
-
-    def user(given: User) -> User:
-        later = later_users.get(given.name)
-        later = later if later is not None and later.uid == given.uid else None
-        is_revoked = later is None or later.is_suspended
-        if later is not None and later.password != given.password:
-            is_revoked |= not (given.uid or set(given.roles) <= set(later.roles))
-            must_change = later.must_change_password
-            given = replace(given, password=later.password, must_change_password=must_change)
-            result.with_later_password.append(given)
-        if is_revoked and not given.is_suspended:
-            result.suspended.append(given := replace(given, is_suspended=True))
-        return given
-
-    keys, users = tuple(map(key, credentials.keys)), tuple(map(user, accounts.users))
-    limited = tuple(replace(it, key=key(it.key)) for it in accounts.limited_keys)
-    accounts = replace(accounts, users=users, limited_keys=limited)
-    return result._replace(credentials=Credentials(keys, accounts))
 
 
 def _definition(index: ArchivedIndex) -> IndexDefinition:

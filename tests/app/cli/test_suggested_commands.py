@@ -1,6 +1,6 @@
 """Tests that advice and warnings concern the cluster, user and database of the command."""
 
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -63,14 +63,17 @@ def test_an_option_that_has_no_effect_is_reported(kotoba, tmp_path):
     assert "--database does not limit --expire" in warnings
 
 
-@pytest.mark.parametrize("is_unprotected", [False, True])
-def test_a_restore_that_leaves_data_open_warns_and_succeeds(
-    kotoba, respx_mock, monkeypatch, is_unprotected
+@pytest.mark.parametrize("option", ["", "--without-keys"])
+def test_a_restore_that_would_open_secured_data_unasked_is_given_up(
+    kotoba, respx_mock, monkeypatch, option
 ):
     monkeypatch.setattr(restore, "_watched", lambda _, status: status)
-    status = IngestJob(1, state="done", is_unprotected=is_unprotected).status()
+    status = IngestJob(1, state="done", is_unprotected=True).status()
     respx_mock.route().respond(json=msgspec.to_builtins(status))
-    assert ("--with-keys" in kotoba("restore /backups --json").err) == is_unprotected
+    kotoba(f"restore /backups --json {option}", code=0 if option else 1)
+    first, *rest = (call.request for call in respx_mock.calls)
+    assert (b"without_keys" in first.content) == bool(option)
+    assert [request.method for request in rest] == ([] if option else ["DELETE"])
 
 
 @pytest.mark.parametrize("line", ["restore", "restore /backups", "restore --watch"])
@@ -96,17 +99,6 @@ def test_a_watch_of_the_cache_succeeds_only_at_its_end(kotoba, respx_mock, monke
     assert output.out.startswith("opened") == ("no build" in output.err) == (code == 0)
 
 
-@pytest.mark.parametrize(
-    "line", ["restore /backups", "restore --watch --json", "databases clone shop old"]
-)
-def test_a_warning_is_printed_before_the_wait(kotoba, respx_mock, monkeypatch, line):
-    note = RestoreNote("warning: old labels", "kotoba cypher 'DENY ACCESS'")
-    status = IngestJob(1, cluster="c1", notes=(note,)).status()
-    respx_mock.route().respond(json=msgspec.to_builtins(status))
-    monkeypatch.setattr(restore, "_watched", Mock(side_effect=CommandFailed("interrupted")))
-    assert f"warning: old labels\n  {SAME} cypher 'DENY ACCESS'\n" in kotoba(line, code=1).err
-
-
 def test_a_restore_that_revokes_its_own_credentials_succeeds_with_its_notes(kotoba, respx_mock):
     note = RestoreNote("ada is suspended", "kotoba cypher 'RETURN 1'")
     users = Accounts((User("ada", hash_password("ada's password", bytes(16), 1)),))
@@ -115,4 +107,5 @@ def test_a_restore_that_revokes_its_own_credentials_succeeds_with_its_notes(koto
     respx_mock.get().respond(401, json={"code": "unauthorized", "detail": "suspended"})
     output = kotoba("restore /backups")
     assert "refuses these credentials" in output.err
+    assert "log in with --user or --key-file" in " ".join(output.out.split())
     assert f"note: ada is suspended\n  {SAME} cypher 'RETURN 1'\n" in output.out

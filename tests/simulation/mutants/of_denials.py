@@ -5,13 +5,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.access import credential_table
+from cluster_core.catalog.access import common_rights, credential_table
+from cluster_core.catalog.access import denials as denial_rules
 from cluster_core.catalog.credentials import Accounts
+from cluster_core.common.config import ClusterConfig
 from cluster_core.jobs.ingest import planning
 from cluster_core.jobs.standby import mirrors, primary
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
-from tests.simulation.schedules import denials
+from tests.simulation.schedules import denials, restored_access
 
 __all__ = ["MUTANTS"]
 
@@ -42,7 +44,8 @@ def restores_denials_under_the_old_name(patch: pytest.MonkeyPatch) -> None:
 
 def prefers_a_role_without_its_denials(patch: pytest.MonkeyPatch) -> None:
     """An existing role stays as it is, although its namesake in the backup has denials."""
-    patch.setattr(credential_table, "united", lambda accounts, denials: accounts)
+    for module in (credential_table, denial_rules):
+        patch.setattr(module, "united", lambda accounts, denials: accounts)
 
 
 def prefers_a_user_without_its_denials(patch: pytest.MonkeyPatch) -> None:
@@ -60,8 +63,38 @@ def mirrors_a_clone_before_its_denials(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(mirrors.Mirrors, "_protected", lambda self, listing, primary: listing)
 
 
-def _mutant(broken: Break, rule: str, schedule: Any, message: str = "a denial is lost") -> Mutant:
-    scenario = Everywhere(schedule, config=denials.CONFIG)
+def lifts_denials_with_a_revoked_role(patch: pytest.MonkeyPatch) -> None:
+    """A restored user has only the denials of the roles that it keeps."""
+    patch.setattr(common_rights, "_remainder", lambda held, earlier, later, homes: frozenset())
+
+
+def ignores_grants_on_labels(patch: pytest.MonkeyPatch) -> None:
+    """Only a denial on a label keeps its role out of a copy of the past."""
+    rules_of = denial_rules.rules_of
+    patch.setattr(
+        denial_rules, "rules_of", lambda role: {it for it in rules_of(role) if it.is_denial}
+    )
+
+
+def bars_by_the_rules_of_the_request(patch: pytest.MonkeyPatch) -> None:
+    """A rule on a label counts only if it existed when the copy began."""
+    patch.setattr(credential_table, "denials_for_past", lambda accounts, sources: [])
+
+
+def bars_after_every_recovery(patch: pytest.MonkeyPatch) -> None:
+    """The newest backup of a cluster counts as the past."""
+    newest = planning._Newest
+    patch.setattr(planning, "_Newest", lambda backup, is_damaged: newest(backup, True))
+
+
+def _mutant(
+    broken: Break,
+    rule: str,
+    schedule: Any,
+    message: str = "a denial is lost",
+    config: ClusterConfig = denials.CONFIG,
+) -> Mutant:
+    scenario = Everywhere(schedule, config=config)
     return Mutant(
         broken=broken,
         area="Denials",
@@ -109,5 +142,32 @@ MUTANTS = [
         mirrors_a_clone_before_its_denials,
         "a standby copies a database only once it has the denials on it",
         in_pair(denials.clone_while_the_standby_is_stalled),
+    ),
+    _mutant(
+        lifts_denials_with_a_revoked_role,
+        "a role that a restore takes from a user leaves its denials",
+        restored_access.restore_before_revocations,
+        config=restored_access.OPEN,
+    ),
+    _mutant(
+        ignores_grants_on_labels,
+        "a grant on a label keeps its role out of a copy of the past",
+        restored_access.clone_the_past,
+        "old labels are exposed",
+        restored_access.OPEN,
+    ),
+    _mutant(
+        bars_by_the_rules_of_the_request,
+        "the rules at its opening decide who may enter a copy of the past",
+        restored_access.clone_the_past,
+        "old labels are exposed",
+        restored_access.OPEN,
+    ),
+    _mutant(
+        bars_after_every_recovery,
+        "the recovery of a cluster from its newest backup locks nobody out",
+        restored_access.recover_a_cluster_with_label_rules,
+        "locks out",
+        restored_access.OPEN,
     ),
 ]

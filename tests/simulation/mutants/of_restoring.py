@@ -4,10 +4,13 @@ import asyncio
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from cluster_core.catalog.credentials import NO_ACCOUNTS
 from cluster_core.common.types import GroupId
 from cluster_core.jobs.archive import repository
-from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder, tally
+from cluster_core.jobs.ingest import partitions, revocations, segment_loader, sst_builder, tally
+from cluster_core.jobs.ingest.driver import IngestDriver
 from cluster_core.jobs.ingest.external_sort import range_of
 from cluster_core.jobs.ingest.job import IngestJob, Tally
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
@@ -20,7 +23,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import sender
 from cluster_core.replication.waiters import ignore_outcome
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Scenario
-from tests.simulation.schedules import restoring, successors
+from tests.simulation.schedules import restored_access, restoring, successors
 
 __all__ = ["MUTANTS"]
 
@@ -133,13 +136,34 @@ def expires_by_age_alone(patch: pytest.MonkeyPatch) -> None:
 
 
 def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
-    """A restore always adopts the backup's API keys."""
+    """A restore adds the backup's API keys also to a cluster that has its own."""
     restore = Restores.restore
 
     async def with_keys(self: Restores, request: Any, **how: Any) -> object:
         return await restore(self, request, **(how | {"with_keys": True}))
 
     patch.setattr(Restores, "restore", with_keys)
+
+
+def adopts_keys_after_opening(patch: pytest.MonkeyPatch) -> None:
+    """The backup's credentials arrive one step after its data opens."""
+    open_now = IngestDriver._open
+
+    def open_bare(self: IngestDriver, job: IngestJob, *seen: Any) -> IngestJob:
+        opened = open_now(self, replace(job, accounts=NO_ACCOUNTS), *seen)
+        return replace(opened, accounts=job.accounts, has_adopted=False)
+
+    patch.setattr(IngestDriver, "_open", open_bare)
+
+
+def restores_revoked_rights(patch: pytest.MonkeyPatch) -> None:
+    """Users and roles have the rights of the restored moment."""
+    patch.setattr(revocations, "common_accounts", lambda earlier, later: earlier)
+
+
+def takes_a_drop_for_a_revocation(patch: pytest.MonkeyPatch) -> None:
+    """The grants that ``DROP DATABASE`` has removed stay removed."""
+    patch.setattr(revocations, "_with_database", lambda accounts, name, before: accounts)
 
 
 def restores_no_idempotency_records(patch: pytest.MonkeyPatch) -> None:
@@ -250,8 +274,29 @@ MUTANTS = [
     ),
     _seen_by(
         adopts_keys_unasked,
-        "API keys of a backup are valid again only on request",
+        "a cluster with credentials gets those of a backup only on request",
         Everywhere(restoring.bring_api_keys),
+    ),
+    _seen_by(
+        adopts_keys_after_opening,
+        "restored data opens in the same entry as its credentials",
+        Everywhere(restored_access.restore_into_an_open_cluster, config=restored_access.OPEN),
+        message="open to everybody",
+        quick=False,
+    ),
+    _seen_by(
+        restores_revoked_rights,
+        "a restore gives back no right that the newest backup lacks",
+        Everywhere(restored_access.restore_before_revocations, config=restored_access.OPEN),
+        message="a revoked right is back",
+        quick=False,
+    ),
+    _seen_by(
+        takes_a_drop_for_a_revocation,
+        "the grants that a drop has removed return with their database",
+        Everywhere(restored_access.restore_before_a_drop, config=restored_access.OPEN),
+        message="a drop is not undone",
+        quick=False,
     ),
     _seen_by(
         restores_no_idempotency_records,

@@ -5,6 +5,7 @@ on ``shop``. The invariant: every server that offers a copy of ``shop`` applies 
 """
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
@@ -53,7 +54,8 @@ def _limits_writes(user: Principal, database: str) -> bool:
     return not user.may("write", database)
 
 
-READING: Final = Denied("READ {salary} ON GRAPH shop NODES Employee", _hides_salaries)
+READING: Final = Denied("READ {salary} ON GRAPH shop NODES *", _hides_salaries)
+"""With a label, the denial of access to a copy of the past would mask the loss of this one."""
 WRITING: Final = Denied("DELETE ON GRAPH shop NODES Employee", _limits_writes)
 
 
@@ -155,7 +157,7 @@ async def restore_elsewhere_under_another_name(world: World, denied: Denied = RE
     site = await site.lose_everything()
     await _hire(site)
     notes = await _restore(site, denied, "copy", source_database="shop")
-    assert "GRAPH `copy` NODE Employee of the role intern is added" in notes
+    assert re.search(r"GRAPH `copy` NODE \S+ of the role intern is added", notes)
     assert "of the role guest is not restored" in notes
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, Literal, cast, get_args
 
 from cluster_core.common.hlc import parse_timestamp, rfc3339
-from cluster_core.common.reports.status import WARNING_PREFIX, Obstacle
+from cluster_core.common.reports.status import Obstacle
 from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.command_errors import CommandFailed, warn
 from kotoba_server.connection.api import Api
@@ -49,11 +49,11 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
     is_local = "://" not in target and is_posix()
     body = {"target": os.path.abspath(target) if is_local else target, **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
-    if status["is_unprotected"]:
-        warn(
-            "the backup's users and API keys are not restored, and this cluster has none: every "
-            "client may read and change the data. --with-keys restores them with a whole cluster; "
-            f"to require a key now, run {cluster_program()} keys create NAME --role admin"
+    if status["is_unprotected"] and not options.get("without_keys"):
+        request(url, "DELETE", PATH)
+        raise CommandFailed(
+            "the restore was given up, because this server's release would open the data to every "
+            "client: upgrade it, create a user or key first, or add --with-keys"
         )
     follow(url, status, as_json=as_json)
 
@@ -67,7 +67,6 @@ def follow(url: str, status: Status, *, as_json: bool) -> None:
         for key in status["api_keys"]:
             what = key if key.startswith("user ") else f"API key {key}"
             console().print(f"  with the {what}", markup=False)
-    _print_warnings(status)
     _end(_watched(url, status), as_json=as_json)
 
 
@@ -84,8 +83,6 @@ def go_on(
         if status["state"] not in get_args(Obstacle):
             raise CommandFailed(f"nothing is in the way of the restore: it is {status['state']}")
         status = request(url, "POST", f"{PATH}/insist", body={"state": status["state"]})
-    if how != "give_up":
-        _print_warnings(status)
     status = _watched(url, status)
     if how == "watch_cache" and status["state"] == "done" and status["nodes"] is not None:
         _watch_cache(url)
@@ -98,16 +95,7 @@ def go_on(
 
 def show(url: str, *, as_json: bool) -> None:
     """Print the status of the last restore."""
-    status = request(url, "GET", PATH)
-    _print(status, as_json=as_json)
-    _print_warnings(status)
-
-
-def _print_warnings(status: Status) -> None:
-    """Print the notes that cannot wait until the database has opened."""
-    for note in status["notes"] if status["state"] != "given_up" else ():
-        if note["message"].startswith(WARNING_PREFIX):
-            warn(f"{note['message'].removeprefix(WARNING_PREFIX)}\n  {_addressed(note['command'])}")
+    _print(request(url, "GET", PATH), as_json=as_json)
 
 
 def _addressed(command: str) -> str:
@@ -133,7 +121,7 @@ def _watched(url: str, status: Status) -> Status:
     except CommandFailed as error:
         if not (status["api_keys"] and error.code == "unauthorized"):
             raise
-        # The last step restores the API keys and users, which locks out a client without them.
+        # The cluster opens with its API keys and users, which locks out a client without them.
         if credentials():
             warn(
                 "the restored cluster refuses these credentials; the notes say if they were revoked"
@@ -184,8 +172,6 @@ def _print(status: Status, *, as_json: bool) -> None:
     if status["problem"]:
         console().print(status["problem"], style="yellow", markup=False)
     for note in status["notes"] if status["state"] == "done" else ():
-        if note["message"].startswith(WARNING_PREFIX):
-            continue
         console().print(f"note: {note['message']}", style="yellow", markup=False, soft_wrap=True)
         if command := note["command"]:
             console().print(f"  {_addressed(command)}", markup=False, soft_wrap=True)
@@ -201,7 +187,10 @@ def _print(status: Status, *, as_json: bool) -> None:
 def _status_line(status: Status) -> str:
     match status["state"]:
         case "done" if status["nodes"] is None:
-            return "the cluster is open to these users and API keys"
+            return (
+                "the data is restored, and the cluster now requires one of these users or API "
+                "keys: log in with --user or --key-file"
+            )
         case "done":
             return f"opened with {counts_of(status)}, as of {_moment(status)}"
         case "given_up" if database() is not None:

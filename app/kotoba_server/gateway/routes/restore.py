@@ -72,12 +72,15 @@ async def restore(
     database while the others serve. It is created, or else must be empty.
 
     Reads and writes get 503 until the restore is `done`. The restore survives server failures.
+
+    A cluster without credentials gets the backup's as it opens, and then requires them here too.
     """
     status = await database.restore(
         request.target,
         cluster=request.cluster,
         as_of=None if request.as_of is None else parse_timestamp(request.as_of, where="as_of"),
         with_keys=request.with_keys,
+        without_keys=request.without_keys,
         forget_keys=request.forget_keys,
         source_database=request.source_database,
         partition_count=request.partition_count,

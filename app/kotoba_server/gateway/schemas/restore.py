@@ -52,9 +52,15 @@ class RestoreRequest(RequestModel):
     with_keys: Annotated[
         bool,
         Field(
-            description="Also restore the backup's API keys, users and roles. They are valid once "
-            "the restore is "
-            "done."
+            description="Add the backup's API keys, users and roles to a cluster that has "
+            "credentials. A cluster without any gets them unless `without_keys` is true."
+        ),
+    ] = False
+    without_keys: Annotated[
+        bool,
+        Field(
+            description="Leave a cluster without credentials open to every client, although the "
+            "backup has API keys or users."
         ),
     ] = False
     forget_keys: Annotated[

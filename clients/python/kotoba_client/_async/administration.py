@@ -8,6 +8,7 @@ import msgspec
 
 from kotoba_client._async.base import AsyncBase, untimed
 from kotoba_client.database_paths import database_path
+from kotoba_client.errors import KotobaError
 from kotoba_client.models import (
     BackupJob,
     ClusterStatus,
@@ -136,6 +137,7 @@ class AsyncAdministration(AsyncBase):
         as_of: str | None = None,
         cluster: str | None = None,
         with_keys: bool = False,
+        without_keys: bool = False,
         forget_keys: bool = False,
         source_database: str | None = None,
         partition_count: int | None = None,
@@ -145,17 +147,29 @@ class AsyncAdministration(AsyncBase):
         With ``source_database``, or on a client of a database besides ``neo4j``, only the client's
         database is restored. It is created with ``partition_count``, or else must be empty.
 
+        A cluster without credentials gets the backup's, unless ``without_keys`` is true. As it
+        opens, :meth:`restoring` then raises Unauthorized for a client without them. Any other
+        cluster gets them only with ``with_keys``.
+
         Returns once the restore is accepted. The cluster serves requests again when
         :meth:`restoring` reports ``done``.
         """
         keys = {"with_keys": with_keys, "forget_keys": forget_keys}
         newer = {
+            "without_keys": without_keys or None,
             "source_database": source_database,
             "partition_count": partition_count,
         }
         given = {name: value for name, value in newer.items() if value is not None}
         body = {"target": target, "as_of": as_of, "cluster": cluster, **keys, **given}
-        return await self._answer(untimed("POST", "/v1/restore", body), Restore)
+        restore = await self._answer(untimed("POST", "/v1/restore", body), Restore)
+        if restore.is_unprotected and not without_keys:
+            await self.request("DELETE", "/v1/restore")
+            raise KotobaError(
+                "the restore was given up, because this server's release would open the data to "
+                "every client: upgrade it, create a user or key first, or pass with_keys=True"
+            )
+        return restore
 
     async def restoring(self) -> Restore:
         """Return the most recent restore. Raises NotFound if there has been none."""

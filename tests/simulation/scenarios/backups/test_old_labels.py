@@ -1,92 +1,85 @@
-"""Tests the warning that a copy of the past shows what a later label has hidden."""
+"""A role with a read rule on a label cannot enter a copy of the past until it is let in."""
 
 import asyncio
 import shlex
 
 import pytest
 
-from cluster_core.common.reports.status import WARNING_PREFIX
 from tests.simulation.harness.world import play
-from tests.simulation.schedules import denials
-from tests.simulation.schedules.database_backups import Site
+from tests.simulation.schedules import restored_access
+from tests.simulation.schedules.definitions import moment
+from tests.simulation.schedules.restored_access import (
+    LABEL_ROLES,
+    OPEN,
+    admitted,
+    follow,
+    principal,
+    run,
+    secured,
+    with_label_rules,
+)
 
 pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 
-RULES = """
-CREATE ROLE hiding AS COPY OF reader
-DENY TRAVERSE ON GRAPH shop NODES Secret TO hiding
-CREATE ROLE unaffected AS COPY OF reader
-DENY READ {salary} ON GRAPH shop TO unaffected
-DENY TRAVERSE ON GRAPH shop RELATIONSHIPS HAS TO unaffected
-DENY DELETE ON GRAPH shop NODES Secret TO unaffected
-REVOKE WRITE ON GRAPH * FROM editor
-DENY READ {salary} ON GRAPH * NODES Executive TO editor
-"""
-PRIVILEGES = "SHOW ROLE hiding, editor PRIVILEGES AS COMMANDS"
+
+def revocations_in(status):
+    notes = (note for note in status.notes if "is denied access" in note.message)
+    return [shlex.split(note.command)[2] for note in notes]
 
 
-async def with_rules(world):
-    site = await Site(world).start(shop=1)
-    for statement in RULES.strip().splitlines():
-        await site.execute("system", statement)
-    return site
-
-
-def warnings_in(status):
-    return [note for note in status.notes if note.message.startswith(WARNING_PREFIX)]
-
-
-def statements_of(note):
-    return shlex.split(note.command)[2].split("; ")
-
-
-def test_only_a_clone_of_the_past_warns_and_it_denies_nothing():
-    async def scenario(world):
-        site = await with_rules(world)
-        moment = world.nodes[0].cluster.now()
-        await asyncio.sleep(1)
-        assert not warnings_in(await site.clone("shop", "present"))
-        (warning,) = warnings_in(await site.clone("shop", "past", as_of=moment))
-        assert statements_of(warning) == ["DENY ACCESS ON DATABASE `past` TO `editor`, `hiding`"]
-        await site.restored("past")
-        assert "DENY ACCESS" not in str(await site.execute("system", PRIVILEGES))
-        await site.execute("system", "DENY ACCESS ON DATABASE closed TO editor, hiding")
-        assert not warnings_in(await site.clone("shop", "closed", as_of=moment))
-
-    play(0, scenario, config=denials.CONFIG, nodes=1)
+def test_a_clone_of_the_past_follows_the_rules_of_its_opening():
+    play(0, restored_access.clone_the_past, config=OPEN, nodes=1)
 
 
 @pytest.mark.full
-def test_the_restore_of_a_database_warns_of_a_denial_that_came_after_the_backup():
+def test_only_the_newest_backup_of_a_cluster_locks_nobody_out():
+    play(0, restored_access.recover_a_cluster_with_label_rules, config=OPEN, nodes=1)
+
+
+@pytest.mark.full
+def test_a_clone_of_the_present_is_closed_only_if_its_source_is():
     async def scenario(world):
-        site = await Site(world).start(shop=1)
+        site = await with_label_rules(world)
+        for source, name, as_of, expected in (
+            ("shop", "present", None, [*LABEL_ROLES]),
+            ("shop", "past", await moment(site), ["unaffected"]),
+            ("past", "again", None, ["unaffected"]),
+        ):
+            await site.clone(source, name, as_of=as_of)
+            await site.restored(name)
+            assert await admitted(site, name) == expected
+
+    play(0, scenario, config=OPEN, nodes=1)
+
+
+@pytest.mark.full
+def test_every_backup_of_a_database_is_of_the_past_also_under_its_own_name():
+    async def scenario(world):
+        site = await secured(world, ada=("reader",))
         await site.back_up()
-        await site.execute("system", "DENY MATCH {*} ON GRAPH shop NODES Secret TO reader")
-        (warning,) = warnings_in(await site.restore("copy", source_database="shop"))
-        assert statements_of(warning) == ["DENY ACCESS ON DATABASE `copy` TO `reader`"]
-        await site.execute("system", "DROP DATABASE shop")
+        await run(site, "DENY MATCH {*} ON GRAPH shop NODES Secret TO reader", "DROP DATABASE shop")
         await asyncio.sleep(3)
-        (warning,) = warnings_in(await site.restore("shop"))
-        assert statements_of(warning) == ["DENY ACCESS ON DATABASE `shop` TO `reader`"]
+        for name in ("copy", "shop"):
+            begun = await site.restore(name, source_database="shop")
+            status = await site.restored(name)
+            command = f"REVOKE DENY ACCESS ON DATABASE `{name}` FROM `reader`"
+            assert revocations_in(begun) == revocations_in(status) == [command]
+            assert not (await principal(site, "ada")).may("access", name)
+            await follow(site, status.notes[:1])
+            assert (await principal(site, "ada")).may("match", name)
 
-    play(0, scenario, config=denials.CONFIG)
+    play(0, scenario, config=OPEN, nodes=1)
 
 
-@pytest.mark.full
-def test_the_commands_work_before_a_cluster_has_its_roles_and_cost_them_no_grant():
+def test_a_rule_of_public_on_the_home_graph_keeps_out_all_but_administrators():
     async def scenario(world):
-        site = await with_rules(world)
-        before = {command for (command,) in await site.execute("system", PRIVILEGES)}
-        await site.back_up()
-        site = await site.lose_everything()
-        for warning in warnings_in(await site.restore(with_keys=True, forget_keys=True)):
-            for statement in statements_of(warning):
-                await site.execute("system", statement)
-        await site.restored()
-        assert {command for (command,) in await site.execute("system", PRIVILEGES)} == before | {
-            "DENY ACCESS ON DATABASE `neo4j` TO `editor`",
-            "DENY ACCESS ON DATABASE `shop` TO `editor`",
-            "DENY ACCESS ON DATABASE `shop` TO `hiding`",
-        }
+        rule = "DENY TRAVERSE ON HOME GRAPH NODES Secret TO PUBLIC"
+        site = await secured(world, rule, ada=("reader",))
+        assert not revocations_in(await site.clone("shop", "away", as_of=await moment(site)))
+        await run(site, "ALTER USER ada SET HOME DATABASE shop")
+        await site.clone("shop", "home", as_of=await moment(site))
+        await site.restored("home")
+        assert not (await principal(site, "ada")).may("access", "home")
+        assert (await principal(site, "root")).may("read", "home")
 
-    play(0, scenario, config=denials.CONFIG)
+    play(0, scenario, config=OPEN, nodes=1)

@@ -100,9 +100,9 @@ def test_a_restore_has_the_definitions_of_its_moment_and_suspends_a_dropped_user
         site, notes = await restored(site, as_of=at, with_keys=True)
         notes = [note for note in notes if "builds the search indexes" not in note.message]
         assert await world.nodes[0].ask(lambda it: it.log_in("app", PASSWORD)) is None
-        assert [note.command.split()[2] for note in notes[:-1]] == ["'REVOKE"] * 5
+        assert [note.command.split()[2] for note in notes[:-1]] == ["'CREATE", *["'GRANT"] * 6]
         assert "the user app was dropped later" in notes[-1].message
-        await run_commands(site, notes[-1:])
+        await run_commands(site, notes)
         assert await execute(site, SCHEMA + ACCOUNTS) == expected
 
     run(scenario)
@@ -152,13 +152,12 @@ def test_revocations_count_up_to_the_newest_backup_and_leave_an_administrator():
         assert logins == [False, True, False]
         assert "new is a later administrator" in notes[0].message
         assert "old was revoked later" in notes[1].message
-        assert "the role reader of the user bob was revoked" in notes[2].message
         assert "bob was replaced or suspended later" in notes[-1].message
 
     run(scenario)
 
 
-def test_a_demoted_administrator_can_be_demoted_again_and_damage_is_reported():
+def test_a_demoted_administrator_stays_demoted_and_damage_is_reported():
     async def scenario(world):
         site = await Site(world).start()
         await execute(site, BEFORE[:1])
@@ -170,8 +169,9 @@ def test_a_demoted_administrator_can_be_demoted_again_and_damage_is_reported():
         site.target.content[max(manifests(site))] = b"{"
         site, notes = await restored(site, as_of=at, with_keys=True)
         assert "is damaged" in notes[1].message
-        await run_commands(site, notes[2:])
         assert await execute(site, ACCOUNTS) == expected
+        await run_commands(site, notes[2:])
+        assert (await world.nodes[0].ask(lambda it: it.log_in("root", PASSWORD))).is_admin
 
     run(scenario)
 

@@ -231,11 +231,13 @@ def test_a_unique_index_with_duplicates_is_restored_as_conflicted() -> None:
 
 
 @pytest.mark.parametrize("with_keys", [False, True])
-def test_api_keys_come_back_only_on_request(with_keys: bool) -> None:
+def test_a_cluster_with_keys_gets_those_of_the_backup_only_on_request(with_keys: bool) -> None:
     play(0, partial(restoring.bring_api_keys, with_keys=with_keys), nodes=1)
 
 
-@pytest.mark.parametrize("options", [{}, {"source_database": "neo4j"}, {"with_keys": True}])
+@pytest.mark.parametrize(
+    "options", [{}, {"without_keys": True}, {"without_keys": True, "source_database": "neo4j"}]
+)
 def test_secured_data_in_an_open_cluster_is_an_issue_until_the_first_key(options: dict) -> None:
     async def scenario(world: World) -> None:
         async def is_reported() -> bool:
@@ -249,7 +251,7 @@ def test_secured_data_in_an_open_cluster_is_an_issue_until_the_first_key(options
         await shelve(BackupRepository(world.target), None, upto, [], key)
         await begin(node, **options)
         status = await come_to(world, "done")
-        assert status.is_unprotected == await is_reported() == ("with_keys" not in options)
+        assert status.is_unprotected == await is_reported() == ("without_keys" in options)
         await node.ask(lambda cluster: cluster.create_key("own", "admin", b"1" * 32))
         assert not await is_reported()
 
