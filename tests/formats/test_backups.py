@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import shlex
 from functools import cache
 from pathlib import Path
@@ -76,8 +77,11 @@ async def test_a_restore_answers_as_the_release_that_wrote_the_backup(
         async with client_of(server, ADMIN_KEY) as http:
             as_of = None if backup is backups[-1] else backup["upto"]
             await restore(http, target, as_of=as_of, with_keys=True)
-            notes = str((await send(http, "GET", "/v1/restore"))["notes"])
-            assert ("NEO4J_DATABASE=neo4j" in notes) == (release in WITH_A_LEVEL)
+            notes = (await send(http, "GET", "/v1/restore"))["notes"]
+            assert ("NEO4J_DATABASE=neo4j" in str(notes)) == (release in WITH_A_LEVEL)
+            for note in notes if as_of else ():  # these give back the rights of that moment
+                if re.search("is denied access|a later change|was removed later", note["message"]):
+                    await cypher(http, shlex.split(note["command"])[2])
             await cypher(http, "CALL db.awaitIndexes()")
             assert await policies_of_the_notes(http) == backup["expiry"]
             for question, expected in backup["answers"]:
