@@ -5,13 +5,15 @@ import secrets
 import httpx
 import pytest
 
+from cluster_core.catalog.credentials import generated_role
+from cluster_core.common.security.principals import GENERATED_PREFIX
+from cluster_core.common.versioning.versions import V0_10_GRANTS_COUNT
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.prerequisites import missing
 from tests.previous_release import (
     PREVIOUS,
-    PREVIOUS_CLUSTER_VERSION,
     CommitMissing,
     extract,
     start_from,
@@ -45,11 +47,13 @@ FIRST = (
     "GRANT ROLE junior TO bob",
 )
 ADDED = (
-    "DENY DELETE ON GRAPH neo4j NODES Employee TO junior",
+    "DENY DELETE ON GRAPH * NODES Employee TO junior",
     "DENY EXECUTE PROCEDURE db.labels ON DBMS TO junior",
     "GRANT SHOW ROLE ON DBMS TO junior",
     "CREATE ALIAS staff FOR DATABASE neo4j",
 )
+READ_ONLY = ("CREATE ROLE viewer", "DENY WRITE ON GRAPH * TO viewer", "GRANT ROLE viewer TO ada")
+"""In the earlier releases, ada cannot write even without this, since her grant is dormant."""
 READ = "MATCH (e:Employee) RETURN e.name, e.salary"
 UPDATE = "MATCH (e:Employee) SET e = {name: 'a', seen: rand()}"
 
@@ -100,6 +104,10 @@ class Site:
         for statement in statements:
             self.send("/v1/cypher", {"statement": statement}).raise_for_status()
 
+    def own_privileges(self):
+        """Return the listing without the roles that an upgrade generates."""
+        return [row for row in self.result("SHOW PRIVILEGES") if GENERATED_PREFIX not in str(row)]
+
     def upgrade(self, name, commands):
         self.cluster.stop(name)
         self.cluster.nodes[name].command = commands[name]
@@ -109,8 +117,7 @@ class Site:
     def await_new_version(self):
         def is_raised():
             return (
-                self.send("/v1/status").json()["upgrade"]["cluster_version"]
-                >= PREVIOUS_CLUSTER_VERSION
+                self.send("/v1/status").json()["upgrade"]["cluster_version"] >= V0_10_GRANTS_COUNT
             )
 
         eventually(is_raised, PATIENCE_S, "the new cluster version")
@@ -163,7 +170,7 @@ def test_a_rolling_upgrade_keeps_denials_impersonation_and_expiry(source_of, tmp
         for name in current:
             site.upgrade(name, current)
             assert_all_rules_hold(site)
-        assert site.result("SHOW PRIVILEGES") == listing
+        assert site.own_privileges() == listing
         assert_sessions_expire(site)
 
 
@@ -178,9 +185,11 @@ def test_a_full_stop_keeps_them_from_a_release_without_action_rules(source_of, t
         site.upgrade("node1", current)
         assert_first_rules_hold(site)
         site.await_new_version()
-        assert site.result("SHOW PRIVILEGES") == listing
+        assert site.own_privileges() == listing
         assert_sessions_expire(site)
         site.execute(*ADDED)
+        assert site.result(UPDATE, "bob") == FORBIDDEN
+        site.execute(f"DROP ROLE `{generated_role('user', 'bob')}`")
         assert_all_rules_hold(site)
 
 
@@ -191,7 +200,7 @@ def test_either_release_restores_the_rules_of_a_backup(source_of, tmp_path):
     (target := tmp_path / "backups").mkdir()
     with east.cluster:
         east.cluster.wait_settled(PATIENCE_S)
-        east.execute(*FIRST, *ADDED)
+        east.execute(*FIRST, *ADDED, *READ_ONLY)
         assert east.kotoba("backup", target) == 0
         listing = east.result("SHOW PRIVILEGES")
     for site in (west, north):
@@ -216,7 +225,7 @@ def test_a_standby_keeps_the_rules_through_its_upgrade_and_takes_over(source_of,
     with east.cluster, west.cluster:
         for site in (east, west):
             site.cluster.wait_settled(PATIENCE_S)
-        east.execute(*FIRST, *ADDED)
+        east.execute(*FIRST, *ADDED, *READ_ONLY)
         assert west.kotoba("standby", east.url) == 0
         eventually(is_following, PATIENCE_S, "the end of the initial copy")
         west.upgrade("node1", current)
