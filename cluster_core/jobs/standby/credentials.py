@@ -18,8 +18,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.borrowing import borrowed_labels, mark_borrowed
+from cluster_core.catalog.access.common_rights import common_accounts
 from cluster_core.catalog.access.credential_table import CredentialTable
-from cluster_core.catalog.credentials import BUILT_IN_ROLES, Credentials, UserRole
+from cluster_core.catalog.credentials import Accounts, Credentials
 from cluster_core.replication.evaluation import Draft, Evaluation
 
 __all__ = ["borrow", "disown", "mark_all_borrowed", "restrict"]
@@ -72,27 +73,12 @@ def restrict(
     Its administrators are added, so that somebody can still save the lost writes.
     """
     before, successor = table.converted(table.proposed(evaluation)), table.converted(successor)
-    ours, theirs = before.accounts.roles_by_name(), successor.accounts.roles_by_name()
-    narrowed = (
-        _narrowed(ours.get(name) or UserRole(name, is_converted=True), theirs.get(name))
-        for name in ours | theirs
-    )
-    roles = tuple(role for role in narrowed if role != BUILT_IN_ROLES.get(role.name))
+    ours, theirs = (Accounts(roles=it.accounts.roles) for it in (before, successor))
+    roles = common_accounts(ours, theirs).roles
     common = before.without(before.without(successor))
     accounts = replace(common.accounts, roles=roles, aliases=before.accounts.aliases)
     after = Credentials(common.keys, accounts).overlaid(successor.administrators())
     table.put(draft, evaluation, after)
-
-
-def _narrowed(role: UserRole, other: UserRole | None) -> UserRole:
-    """Return ``role`` with the grants that both have, and the denials that either has."""
-    other = other or UserRole(role.name)
-    lacking = role.changed((*other.grants, *other.rules, *other.action_rules), revokes=True)
-    granted = (rule for rule in lacking.rules + lacking.action_rules if not rule.is_denial)
-    denied = (rule for rule in other.rules + other.action_rules if rule.is_denial)
-    role = role.changed((*lacking.grants, *granted), revokes=True).changed(denied)
-    impersonates = tuple(uid for uid in role.impersonates if uid in other.impersonates)
-    return replace(role, impersonates=impersonates)
 
 
 def _described(credentials: Credentials) -> tuple[str, ...]:
