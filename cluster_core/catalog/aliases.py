@@ -146,18 +146,20 @@ class Aliases:
         def changed(_before: Credentials) -> Accounts:
             alias = change(self.known.get(name))
             kept = tuple(filter(None, {**self.known, name: alias}.values()))
-            self._require_same_denials(name, alias)
+            switched = replace(self._credentials.listed_accounts, aliases=kept)
+            self._require_same_denials(name, alias, switched)
             if len(kept) > max(ALIASES_MAX, len(self.known)):
                 raise TooLarge(f"At most {ALIASES_MAX} aliases are allowed", limit=ALIASES_MAX)
-            return replace(self._credentials.listed_accounts, aliases=kept)
+            return switched
 
         return await self._credentials.change_accounts(changed, deadline)
 
-    def _require_same_denials(self, name: str, alias: Alias | None) -> None:
+    def _require_same_denials(self, name: str, alias: Alias | None, switched: Accounts) -> None:
         accounts = self._credentials.principals(may_be_old=True).credentials.accounts
         targets = self.target_of(name), name if alias is None else alias.target
         try:
             require_same_denials(accounts, name, *targets, has_tokens=self._has_tokens())
+            self._credentials.require_still_dormant(self._credentials.listed_accounts, switched)
         except InvalidRequest:
             if alias is not None:  # a wrong name or target is the better explanation
                 self._validate_in(self._meta.mode(), alias)

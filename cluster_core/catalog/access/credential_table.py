@@ -36,6 +36,7 @@ from cluster_core.catalog.access.denials import (
     Denial,
     denials_for_copy,
     denials_for_past,
+    denials_in,
     joined,
     united,
 )
@@ -183,6 +184,16 @@ class CredentialTable:
     def grants_count(self) -> bool:
         """False while a command could still make a grant dormant, or wake it."""
         return self._meta.cluster_version() >= V0_10_GRANTS_COUNT
+
+    def require_still_dormant(self, before: Accounts, after: Accounts) -> None:
+        """Until the accounts are stored as converted, a change can end a generated denial."""
+        if self.grants_count:
+            return
+        if not denials_in(self._convert(before)) <= denials_in(self._convert(after)):
+            raise InvalidRequest(
+                "This would activate dormant grants. First upgrade the servers that "
+                "`kotoba status` names"
+            )
 
     # The local copy.
 

@@ -4,9 +4,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from cluster_core.catalog.access.denials import denials_in
 from cluster_core.catalog.access.users import Users
-from cluster_core.catalog.credentials import ADMIN, Accounts, Credentials, User
+from cluster_core.catalog.credentials import ADMIN, Accounts, User
 from cluster_core.catalog.databases import DatabaseExists, DatabaseNotFound
 from cluster_core.coordinator.administration.aliases import alter_alias, create_alias, drop_alias
 from cluster_core.coordinator.administration.context import Request
@@ -113,11 +112,8 @@ async def _reviewed(name: str, arguments: Mapping[str, Any], request: Request) -
                 f"Permission denied: only an administrator may assign the role {ADMIN}, or change "
                 "a user who has it"
             )
-        if name == "DENY PRIVILEGE" and _wakes_grants(request, before, after):
-            raise InvalidRequest(
-                "This denial would activate dormant grants. First upgrade the servers that "
-                "`kotoba status` names"
-            )
+        if name == "DENY PRIVILEGE":
+            request.catalog.credentials.require_still_dormant(before, after)
         attempts.append((before, after))
 
     catalog = request.catalog._replace(users=request.catalog.users.checked_by(check))
@@ -125,13 +121,6 @@ async def _reviewed(name: str, arguments: Mapping[str, Any], request: Request) -
     if attempts:
         await review_accounts(request, name, arguments, *attempts[-1])
     return is_changed
-
-
-def _wakes_grants(request: Request, before: Accounts, after: Accounts) -> bool:
-    """Until the accounts are stored as converted, a denial can end the need for a generated one."""
-    table = request.catalog.credentials
-    old, new = (table.converted(Credentials(accounts=it)).accounts for it in (before, after))
-    return not (table.grants_count or denials_in(old) <= denials_in(new))
 
 
 def _administrators(accounts: Accounts) -> set[User]:
