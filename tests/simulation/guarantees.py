@@ -216,6 +216,11 @@ GUARANTEES: Final = {
         "test_no_denial_is_lost[drop_and_create-reading]",
         "drops_denials_with_their_database",
     ),
+    "Only a grant gives access": Evidence(
+        "access/test_widening.py",
+        "test_nobody_gains_access_by_any_kind_of_step",
+        "switches_away_from_denials",
+    ),
 }
 
 _MUTANT_TEST: Final = "mutants/test_mutants.py::test_each_mutant_is_detected_by_its_checker"

@@ -62,6 +62,7 @@ from tests.simulation.mutants import (
     of_turnstile,
     of_unique_keys,
     of_upgrades,
+    of_widening,
     of_write_sets,
     of_writing,
 )
@@ -123,6 +124,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_database_backups.MUTANTS,
     *of_clones.MUTANTS,
     *of_denials.MUTANTS,
+    *of_widening.MUTANTS,
     *of_expiry.MUTANTS,
     *of_standby.MUTANTS,
     *of_database_jobs.MUTANTS,
