@@ -5,12 +5,13 @@ database is meant to undo it. Only a drop that the journal has recorded counts: 
 cannot show that a grant was not revoked first.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.common_rights import common_accounts
+from cluster_core.catalog.access.denials import Denial, denials_in, united
 from cluster_core.catalog.access.role_rules import changed, rules_of
 from cluster_core.catalog.credentials import Accounts, ApiKey, Credentials, LimitedKey, User
 from cluster_core.common.types import Timestamp
@@ -36,6 +37,7 @@ def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) ->
     """
     result = Revoked(credentials, [], [], [])
     accounts = common_accounts(credentials.accounts, newest.accounts)
+    accounts = united(accounts, _of_later_targets(accounts, newest.accounts))
     later_keys = {key.id: LimitedKey(key, ()) for key in newest.keys}
     later_keys |= {limited.key.id: limited for limited in newest.accounts.limited_keys}
     later_users = {user.effective_uid: user for user in newest.accounts.users}
@@ -70,6 +72,13 @@ def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) ->
     keys, users = tuple(map(unlimited, credentials.keys)), tuple(map(user, accounts.users))
     accounts = replace(accounts, users=users, limited_keys=tuple(map(key, accounts.limited_keys)))
     return result._replace(credentials=Credentials(keys, accounts))
+
+
+def _of_later_targets(accounts: Accounts, newest: Accounts) -> Iterator[Denial]:
+    """Yield the denials that would be lifted by switching each alias back to its earlier target."""
+    later, denials = {alias.name: alias.target for alias in newest.aliases}, denials_in(accounts)
+    for source, target in {(later.get(it.name), it.target) for it in accounts.aliases}:
+        yield from (denial.on(target) for denial in denials if denial.rule.database == source)
 
 
 def may_have_dropped(earlier: Accounts, newest: Accounts, databases: Collection[str]) -> bool:
