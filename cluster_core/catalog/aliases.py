@@ -146,20 +146,19 @@ class Aliases:
         def changed(_before: Credentials) -> Accounts:
             alias = change(self.known.get(name))
             kept = tuple(filter(None, {**self.known, name: alias}.values()))
-            switched = replace(self._credentials.listed_accounts, aliases=kept)
-            self._require_same_denials(name, alias, switched)
+            self._require_same_denials(name, alias)
             if len(kept) > max(ALIASES_MAX, len(self.known)):
                 raise TooLarge(f"At most {ALIASES_MAX} aliases are allowed", limit=ALIASES_MAX)
-            return switched
+            accounts = self._credentials.listed_accounts
+            return self._credentials.kept_dormant(accounts, replace(accounts, aliases=kept))
 
         return await self._credentials.change_accounts(changed, deadline)
 
-    def _require_same_denials(self, name: str, alias: Alias | None, switched: Accounts) -> None:
+    def _require_same_denials(self, name: str, alias: Alias | None) -> None:
         accounts = self._credentials.principals(may_be_old=True).credentials.accounts
         targets = self.target_of(name), name if alias is None else alias.target
         try:
             require_same_denials(accounts, name, *targets, has_tokens=self._has_tokens())
-            self._credentials.require_still_dormant(self._credentials.listed_accounts, switched)
         except InvalidRequest:
             if alias is not None:  # a wrong name or target is the better explanation
                 self._validate_in(self._meta.mode(), alias)

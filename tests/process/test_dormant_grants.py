@@ -88,14 +88,15 @@ async def test_a_rolling_upgrade_and_a_rollback_activate_nothing(release, tmp_pa
         for server in ("node1", "node2"):
             await restart(server, current)
         async with client(cluster) as http:
-            refusal = await http.post("/v1/cypher", json={"statement": WAKING})
-            assert "would activate dormant grants" in refusal.text
             await cypher(http, "CREATE ROLE written_while_mixed")
         await require("node1", upgraded, [])
         await require("node3", released, [])
 
         await restart("node1", previous)
         await require("node1", released, [])
+        async with client(cluster, "node2") as http:
+            await cypher(http, WAKING)
+        await require("node3", released, [denial for denial in DENIALS if "-ada-" in denial])
 
         for server in ("node1", "node3"):
             await restart(server, current)
@@ -105,7 +106,6 @@ async def test_a_rolling_upgrade_and_a_rollback_activate_nothing(release, tmp_pa
                 "/v1/status",
                 lambda it: it["upgrade"]["cluster_version"] >= V0_10_GRANTS_COUNT,
             )
-            await cypher(http, WAKING)
         await require("node1", upgraded, DENIALS)
         await require("node3", upgraded, DENIALS)
 

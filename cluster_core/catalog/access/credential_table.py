@@ -40,7 +40,7 @@ from cluster_core.catalog.access.denials import (
     joined,
     united,
 )
-from cluster_core.catalog.access.dormant_grants import marked, needs_conversion
+from cluster_core.catalog.access.dormant_grants import marked, needs_conversion, with_generated
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, ApiKey, Credentials, User
 from cluster_core.catalog.meta_group import MetaGroup
@@ -185,15 +185,16 @@ class CredentialTable:
         """False while a command could still make a grant dormant, or wake it."""
         return self._meta.cluster_version() >= V0_10_GRANTS_COUNT
 
-    def require_still_dormant(self, before: Accounts, after: Accounts) -> None:
-        """Until the accounts are stored as converted, a change can end a generated denial."""
+    def kept_dormant(self, before: Accounts, after: Accounts) -> Accounts:
+        """Return ``after``, the result of a change that must give nobody more.
+
+        Until the conversion is stored, the change can end the cause of a generated denial. That
+        denial is then stored ahead of the others.
+        """
         if self.grants_count:
-            return
-        if not denials_in(self._convert(before)) <= denials_in(self._convert(after)):
-            raise InvalidRequest(
-                "This would activate dormant grants. First upgrade the servers that "
-                "`kotoba status` names"
-            )
+            return after
+        old, new = (denials_in(self._convert(accounts)) for accounts in (before, after))
+        return with_generated(after, old - new - denials_in(before))
 
     # The local copy.
 
@@ -473,10 +474,11 @@ class CredentialTable:
         denials that its source has now. Returns the denials that were added for ``is_past``.
         """
         before, needed = self._newest(evaluation), set(denials)
+        own = with_generated(before.accounts, denials_in(self._convert(before.accounts)))
         for name, source in sources.items():
             if source != name:
-                needed |= denials_for_copy(before.accounts, source, name)
-        after = joined(before.credentials, restored)
+                needed |= denials_for_copy(own, source, name)
+        after = joined(Credentials(before.keys, own), restored)
         accounts = united(after.accounts, needed)
         barred = denials_for_past(accounts, sources) if is_past else []
         after = Credentials(after.keys, united(accounts, barred))

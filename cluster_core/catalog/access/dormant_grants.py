@@ -15,12 +15,13 @@ Where denials cannot say the same, they deny more:
   which every token with the former holds too.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.catalog.access.denials import Denial, missing_in, united
 from cluster_core.catalog.access.effective import FINE_WRITES, in_database, rules_by_database
 from cluster_core.catalog.credentials import (
     ADMIN,
@@ -37,7 +38,7 @@ from cluster_core.catalog.credentials import (
 from cluster_core.common.security.actions import SCHEMA_CHANGES
 from cluster_core.common.security.principals import ALL_DATABASES, DEFAULT_HOME
 
-__all__ = ["converted", "marked", "needs_conversion"]
+__all__ = ["converted", "marked", "needs_conversion", "with_generated"]
 
 _READS: Final = ("match", "read", "traverse")
 _ACCESS: Final = UserRole("access", (Grant(ALL_DATABASES, "access"),))
@@ -88,6 +89,21 @@ def converted(accounts: Accounts, *, opts_in: bool, has_tokens: Callable[[], boo
     for role, denials in _of_tokens(accounts) if has_tokens() else ():
         deny(generated_role("token", role), denials)
     return marked(replace(accounts, users=users, roles=tuple(stored.values())))
+
+
+def with_generated(accounts: Accounts, denials: Iterable[Denial]) -> Accounts:
+    """Add those ``denials`` of generated roles that are missing, with their roles and members."""
+    missing = missing_in(accounts, denials)
+    if not (names := {denial.role for denial in missing}):
+        return accounts
+
+    def as_member(user: User) -> User:
+        held = names & {generated_role("user", user.name)}
+        return replace(user, roles=tuple(sorted(held.union(user.roles))))
+
+    roles = *accounts.roles, *map(UserRole, sorted(names - accounts.roles_by_name().keys()))
+    users = tuple(map(as_member, accounts.users))
+    return united(replace(accounts, users=users, roles=roles), missing)
 
 
 def _dormant(roles: list[UserRole], home: str = DEFAULT_HOME) -> set[ActionRule]:

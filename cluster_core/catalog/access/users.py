@@ -425,9 +425,12 @@ class Users:
                 held, edited = set(role.impersonates), changed(role, others, revokes=revokes)
                 draft.set_targets(edited, held - uids if revokes else held | uids)
 
-        return await self._change(edit, deadline)
+        restricts = all(rule.is_denial != revokes for rule in rules)
+        return await self._change(edit, deadline, restricts=restricts)
 
-    async def _change(self, edit: Callable[[_Draft], None], deadline: float) -> bool:
+    async def _change(
+        self, edit: Callable[[_Draft], None], deadline: float, *, restricts: bool = False
+    ) -> bool:
         def edited(before: Credentials) -> Accounts:
             accounts = self._table.listed_accounts
             users = {user.name: user for user in accounts.users}
@@ -435,6 +438,8 @@ class Users:
             edit(draft)
             roles = filterfalse(_is_default, draft.roles.values())
             after = replace(accounts, users=tuple(draft.users.values()), roles=tuple(roles))
+            if restricts:
+                after = self._table.kept_dormant(accounts, after)
             if self._check is not None:
                 self._check(accounts, after)
             return after

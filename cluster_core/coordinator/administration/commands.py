@@ -112,8 +112,6 @@ async def _reviewed(name: str, arguments: Mapping[str, Any], request: Request) -
                 f"Permission denied: only an administrator may assign the role {ADMIN}, or change "
                 "a user who has it"
             )
-        if name == "DENY PRIVILEGE":
-            request.catalog.credentials.require_still_dormant(before, after)
         attempts.append((before, after))
 
     catalog = request.catalog._replace(users=request.catalog.users.checked_by(check))

@@ -26,11 +26,11 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.common.security.actions import SCHEMA_CHANGES, SCHEMA_LISTINGS
 from cluster_core.common.security.principals import Principal, TokenRoles
-from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import Forbidden
 from tests.cluster_core.catalog.test_users import soon
 from tests.cluster_core.cypher.commands import test_read_rules
 from tests.cluster_core.cypher.commands.test_read_rules import SALARY, commands, run, user
+from tests.cluster_core.cypher.town import rows_of
 from tests.prerequisites import missing
 from tests.previous_release import PREVIOUS, CommitMissing, extract
 from tests.seeds import reported_seed
@@ -168,12 +168,13 @@ async def make_dormant(node):
     await run(node, "GRANT ROLE architect TO ada", f"DENY {SALARY} TO own")
 
 
-async def test_nothing_is_stored_or_activated_before_the_version_rises(node, version):
+async def test_nothing_is_activated_before_the_version_rises(node, version):
     await make_dormant(node)
     assert not user(node).may("change", "neo4j")
     assert needs_conversion((await node.node.credentials.read(soon())).accounts)
-    with pytest.raises(CypherError, match="would activate dormant grants"):
-        await run(node, "DENY SET PROPERTY {salary} ON GRAPH neo4j TO own")
+    assert [ROLE] not in await rows_of(node, "SHOW ROLES")
+    await run(node, "DENY SET PROPERTY {salary} ON GRAPH neo4j TO own")
+    assert not user(node).may("change", "neo4j")
 
     version(14)
     await node.node.credentials._store_conversion()
