@@ -23,6 +23,7 @@ __all__ = [
     "ADMIN",
     "ALIASES_MAX",
     "ALIAS_PATTERN",
+    "ALL_ROLES_MAX",
     "ALL_USERS",
     "BUILT_IN_ROLES",
     "DATABASE_PATTERN",
@@ -57,6 +58,8 @@ KEYS_MAX: Final = 1_000
 """The table is one value of 0.1 kB a key or user, written whole with each change."""
 USERS_MAX: Final = 1_000
 ROLES_MAX: Final = 1_000
+ALL_ROLES_MAX: Final = 2 * ROLES_MAX + USERS_MAX
+"""The custom roles, and a generated one for each of them and for each user."""
 ALIASES_MAX: Final = 1_000
 
 ALIAS_PATTERN: Final = r"^[a-z0-9]([a-z0-9._ -]{0,61}[a-z0-9])?\Z"
@@ -237,7 +240,7 @@ class Accounts(msgspec.Struct, array_like=True, frozen=True):
     """
 
     users: Annotated[tuple[User, ...], Meta(max_length=2 * USERS_MAX)] = ()
-    roles: Annotated[tuple[UserRole, ...], Meta(max_length=4 * ROLES_MAX + 2 * USERS_MAX)] = ()
+    roles: Annotated[tuple[UserRole, ...], Meta(max_length=2 * ALL_ROLES_MAX)] = ()
     """The custom and the generated roles, and the built-in ones whose grants were changed."""
     limited_keys: Annotated[tuple[LimitedKey, ...], Meta(max_length=2 * KEYS_MAX)] = ()
     aliases: Annotated[tuple[Alias, ...], Meta(max_length=2 * ALIASES_MAX)] = ()

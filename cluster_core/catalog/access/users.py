@@ -28,6 +28,7 @@ from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.access.role_rules import changed, with_user_renamed
 from cluster_core.catalog.credentials import (
     ADMIN,
+    ALL_ROLES_MAX,
     ALL_USERS,
     BUILT_IN_ROLES,
     DATABASE_PATTERN,
@@ -55,6 +56,7 @@ from cluster_core.common.security.passwords import (
 )
 from cluster_core.common.security.principals import (
     ALL_DATABASES,
+    GENERATED_PREFIX,
     UNRESTRICTED,
     USER_PREFIX,
 )
@@ -351,7 +353,7 @@ class Users:
                 draft.remove_role(name)
             if not (if_not_exists and name in draft.roles):
                 draft.add_role(role)
-                _require_at_most(len(draft.roles) - len(BUILT_IN_ROLES), ROLES_MAX, "custom roles")
+                _require_room_for_roles(draft.roles.keys() - BUILT_IN_ROLES.keys())
 
         return await self._change(create, deadline)
 
@@ -503,6 +505,13 @@ def _require_user_name(name: str) -> None:
 def _require_role_name(name: str) -> None:
     if not re.fullmatch(ROLE_NAME_PATTERN, name):
         raise InvalidRequest("A role name has 1 to 64 ASCII letters, digits, dots, hyphens or _")
+
+
+def _require_room_for_roles(names: Collection[str]) -> None:
+    """An upgrade may generate a role for every user, so those have room of their own."""
+    custom = sum(not name.startswith(GENERATED_PREFIX) for name in names)
+    _require_at_most(custom, ROLES_MAX, "custom roles")
+    _require_at_most(len(names), ALL_ROLES_MAX, "custom and generated roles")
 
 
 def _require_at_most(count: int, limit: int, what: str) -> None:

@@ -26,7 +26,7 @@ from cluster_core.catalog.credentials import (
 )
 from cluster_core.common.security.actions import SCHEMA_CHANGES, SCHEMA_LISTINGS
 from cluster_core.common.security.principals import Principal, TokenRoles
-from cluster_core.errors import Forbidden
+from cluster_core.errors import Forbidden, TooLarge
 from tests.cluster_core.catalog.test_users import soon
 from tests.cluster_core.cypher.commands import test_read_rules
 from tests.cluster_core.cypher.commands.test_read_rules import SALARY, commands, run, user
@@ -213,3 +213,15 @@ async def test_the_denials_for_tokens_follow_a_renamed_role(node, version, monke
     for claimed, writes in ((("editor", "mine"), False), (("editor",), True)):
         login = Principal("eve", "oidc:corp:1", token=TokenRoles(claimed, must_exist=False))
         assert test_read_rules.principals(node).current(login).may("change", "neo4j") == writes
+
+
+async def test_generated_roles_leave_room_for_custom_ones(node, version, monkeypatch):
+    await make_dormant(node)
+    version(14)
+    monkeypatch.setattr("cluster_core.catalog.access.users.ROLES_MAX", 2)
+    await run(node, "CREATE ROLE second")
+    with pytest.raises(TooLarge, match="2 custom roles"):
+        await run(node, "CREATE ROLE third")
+    monkeypatch.setattr("cluster_core.catalog.access.users.ALL_ROLES_MAX", 3)
+    with pytest.raises(TooLarge, match="3 custom and generated roles"):
+        await run(node, "CREATE ROLE `dormant-third`")
