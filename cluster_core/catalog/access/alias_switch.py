@@ -5,7 +5,8 @@ by the denials on the old target. Denials ``ON HOME`` follow the alias instead, 
 target. Copying them would give ``ALTER ALIAS`` power over privileges, so such a switch is refused.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import cache
 from typing import Final
 
 from msgspec.structs import replace
@@ -45,12 +46,24 @@ def require_same_denials(
     holders = {(user.roles, user.home or DEFAULT_HOME) for user in accounts.users}
     if has_tokens:  # a token may combine a role with any grants
         holders |= {((role, "architect"), DEFAULT_HOME) for role in known}
+
+    @cache
+    def rules_in(database: str, role: str, home: str) -> set[ActionRule]:
+        return _rules_in(database, known[role], home)
+
     missing = set[Denial]()
     for held, home in holders:
-        roles = [known[role] for role in (*held, PUBLIC) if role in known]
+        roles = known.keys() & {*held, PUBLIC}
         homes = (before, after) if home == name else (targets.get(home, home),) * 2
         for database in () if ADMIN in held else {before, after} - {name}:
-            missing.update(_lifted(roles, homes, before, database))
+            rules = set[ActionRule]().union(*(rules_in(database, it, homes[1]) for it in roles))
+            left_behind = {
+                Denial(role, rule).on(database)
+                for role in roles
+                for rule in rules_in(before, role, homes[0]) - rules
+                if rule.is_denial
+            }
+            missing.update(_restricting(left_behind - missing, rules))
     if missing:
         commands = sorted(form_of_rule(it.rule).command(f"`{it.role}`") for it in missing)
         more = f"; and {len(commands) - _SHOWN_MAX} more" if len(commands) > _SHOWN_MAX else ""
@@ -60,21 +73,18 @@ def require_same_denials(
         )
 
 
-def _lifted(
-    roles: list[UserRole], homes: tuple[str, str], source: str, database: str
-) -> Iterator[Denial]:
-    """Yield the denials in ``source`` that ``database`` lacks after the move, where they matter."""
-    after = _rules_in(database, roles, homes[1])
-    allowed = in_database(after)
-    for role in roles:
-        for rule in _rules_in(source, [role], homes[0]):
-            is_missing = rule.is_denial and after.isdisjoint(covering(rule, is_denial=True))
-            if is_missing and in_database({*after, rule}) != allowed:
-                yield Denial(role.name, rule).on(database)
+def _restricting(denials: Iterable[Denial], rules: set[ActionRule]) -> Iterator[Denial]:
+    """Yield the ``denials`` that would take something from a user with ``rules``."""
+    allowed = in_database(rules)
+    for denial in denials:
+        rule = denial.on(ALL_DATABASES).rule
+        is_new = rules.isdisjoint(covering(rule, is_denial=True))
+        if is_new and in_database({*rules, rule}) != allowed:
+            yield denial
 
 
-def _rules_in(database: str, roles: list[UserRole], home: str) -> set[ActionRule]:
-    """Return the rules that hold in ``database``, all with the scope ``*``."""
-    rules = rules_by_database(roles, home)
+def _rules_in(database: str, role: UserRole, home: str) -> set[ActionRule]:
+    """Return the rules of ``role`` that hold in ``database``, all with the scope ``*``."""
+    rules = rules_by_database([role], home)
     held = rules.get(database, rules[ALL_DATABASES])
     return {replace(rule, database=ALL_DATABASES) for rule in held}

@@ -1,7 +1,10 @@
 """A change of an alias that would lift a denial is refused, and names what is missing."""
 
+from unittest.mock import patch
+
 import pytest
 
+from cluster_core.catalog.access import alias_switch
 from cluster_core.cypher.errors import CypherError
 from cluster_core.errors import NotFound
 from tests.cluster_core.cypher.commands import test_read_rules
@@ -85,3 +88,13 @@ async def test_a_transaction_may_bring_the_denial_and_a_misspelt_target_is_named
         await transaction.run(command)
     await transaction.commit()
     assert node.node.aliases.target_of("live") == "green"
+
+
+async def test_a_role_that_many_users_share_is_resolved_once(node):
+    for name in ("ada", "bob"):
+        await run(node, f"CREATE ROLE {name}", f"GRANT ROLE {name}, own, editor TO {name}")
+    await run(node, "DENY WRITE ON GRAPHS blue, green TO own")
+    with patch.object(alias_switch, "_rules_in", wraps=alias_switch._rules_in) as resolve:
+        await run(node, SWITCH)
+    resolved = [call.args[0] for call in resolve.call_args_list if call.args[1].name == "own"]
+    assert sorted(resolved) == ["blue", "green"]
