@@ -145,7 +145,7 @@ def _of_tokens(accounts: Accounts) -> Iterator[tuple[str, set[ActionRule]]]:
         return {denial for company in companies for denial in _dormant([public, *company])}
 
     shared = in_any_company(public)
-    for role in accounts.roles:
+    for role in (role for role in accounts.roles if not role.is_converted):
         denials = shared if role.name == PUBLIC else in_any_company(role) - shared
-        if denials and not role.is_converted:
+        if denials:
             yield role.name, denials
