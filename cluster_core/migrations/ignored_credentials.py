@@ -6,7 +6,6 @@ raises the folder's format, and a later start with them adopts them. That takes 
 settings, which no automatic restart makes.
 """
 
-from contextlib import suppress
 from pathlib import Path
 
 from cluster_core.catalog.access.credential_table import stored_credentials
@@ -28,10 +27,19 @@ __all__ = ["refuse_ignored_credentials"]
 def refuse_ignored_credentials(folder: Path, config: KeyConfig) -> None:
     """Raise Refused if ``folder`` has an open cluster of an earlier release. Changes no file."""
     is_earlier = OLDEST_READ <= (declared_format(folder) or 0) < format_of(V0_10_LATE_ADMINISTRATOR)
-    if not (config.has_administrator and is_earlier and has_data(folder) and _is_open(folder)):
+    if not (config.has_administrator and is_earlier and has_data(folder)):
         return
     given = {"KOTOBA_AUTH": config.first_user, "the admin key": config.admin}
     what = " and ".join(name for name, value in given.items() if value)
+    try:
+        if not _is_open(folder):
+            return
+    except (KotobaError, OSError) as error:
+        raise Refused(
+            f"this cluster was created open, so earlier releases ignored {what}. Its store cannot "
+            f"be read to see whether it is still open: {error}. Start without {what}; a cluster "
+            "that has users or keys keeps them"
+        ) from None
     raise Refused(
         f"this cluster is open, because earlier releases ignored {what}. Adopting credentials "
         "cannot be undone, and locks out the programs that send none, so the data folder is "
@@ -41,7 +49,7 @@ def refuse_ignored_credentials(folder: Path, config: KeyConfig) -> None:
 
 
 def _is_open(folder: Path) -> bool:
-    """If the store is unreadable, a cluster that was founded open counts as open."""
+    """Raises KotobaError or OSError if that depends on a store that is unreadable."""
     from cluster_core.storage.volume import FolderVolume
 
     volume = FolderVolume(folder)
@@ -49,6 +57,5 @@ def _is_open(folder: Path) -> bool:
     cluster = identity.initial_cluster if identity else None
     if cluster is None or not initial_credentials(cluster).is_open:
         return False
-    with suppress(KotobaError, OSError), volume.peek() as get:
+    with volume.peek() as get:
         return stored_credentials(get).is_open
-    return True

@@ -101,3 +101,15 @@ async def test_a_folder_of_the_previous_format_is_refused_only_while_open(tmp_pa
     else:
         with pytest.raises(Refused, match="To stay open, start without the admin key"):
             await start(given(admin=KEY), data_dir=tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.full
+async def test_a_damaged_folder_of_the_previous_format_is_not_called_open(tmp_path):
+    cluster = await start(given(), newest=FLOOR, data_dir=tmp_path)
+    await cluster.ready()
+    await create(cluster, "ada")
+    await cluster.stop()
+    (tmp_path / "CURRENT").write_text("garbage")
+    with pytest.raises(Refused, match="cannot be read to see whether it is still open"):
+        await start(given(admin=KEY), data_dir=tmp_path)
