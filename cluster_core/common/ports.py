@@ -462,8 +462,8 @@ class Keyring(Protocol):
         """Keep the generated secret in this data folder, and use the one that is there."""
         ...
 
-    def draw(self) -> str:
-        """Return a new random secret."""
+    def draw(self) -> str | None:
+        """Return the secret in the folder, or a new one. None with a configured one or TLS."""
         ...
 
     def learn(self, secret: str, *, is_sealed: bool) -> None:

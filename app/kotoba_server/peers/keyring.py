@@ -81,8 +81,10 @@ class PeerKeyring:
         if self._saved:
             self.learn(self._saved, is_sealed=False)
 
-    def draw(self) -> str:
-        return token_urlsafe(32)
+    def draw(self) -> str | None:
+        if self._own or self._has_certificates:
+            return None
+        return self._generated or token_urlsafe(32)
 
     def learn(self, secret: str, *, is_sealed: bool) -> None:
         if secret != self._generated:
@@ -91,6 +93,8 @@ class PeerKeyring:
 
     def save(self) -> None:
         if self._file is None or self._saved == self._generated:
+            return
+        if self._own and self._saved:  # the file may be this server's --cluster-secret-file
             return
         draft = self._file.with_suffix(".new")
         try:

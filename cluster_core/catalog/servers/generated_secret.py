@@ -26,15 +26,16 @@ from cluster_core.catalog.servers.members import Members
 from cluster_core.common.ports import Keyring
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import V0_10_GENERATED_SECRET
-from cluster_core.errors import KotobaError
+from cluster_core.common.versioning.versions import V0_10_GENERATED_SECRET, require_version
+from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.replication.messaging.methods import EMPTY, TEXT, Method
+from cluster_core.replication.replica import Replica
 
 __all__ = ["GeneratedSecret"]
 
 log = logging.getLogger("kotoba.members")
 
-CHECK_EVERY_S: Final = 0.2
+RETRY_S: Final = 0.2
 ASK_TIMEOUT_S: Final = 2.0
 
 _STATE: Final = b"cluster-secret"
@@ -78,37 +79,47 @@ class GeneratedSecret:
         return state
 
     async def run(self) -> None:
-        """Return once the cluster is sealed, and this server has saved the secret."""
+        """Return once the cluster is sealed, and this server has saved the secret.
+
+        That may never happen, so it looks only after a new entry or role of the meta replica.
+        """
         while True:
             try:
-                if await self._advance():
+                if (replica := self._meta.replica) is None:
+                    raise Unavailable("this server has no replica of the catalog")
+                applied = replica.applied
+                if await self._advance(is_leader=replica.is_leader):
                     return
+                await _change_of(replica, applied)
             except KotobaError as error:
                 log.debug("the cluster secret is not shared yet: %s", error.detail)
-            await asyncio.sleep(CHECK_EVERY_S)
+                await asyncio.sleep(RETRY_S)
 
-    async def _advance(self) -> bool:
+    async def _advance(self, *, is_leader: bool) -> bool:
         """Take the next step that is due here. Returns True if none is left."""
-        state, replica = self.refresh(), self._meta.replica
-        is_leader = replica is not None and replica.is_leader
-        if state is None:
-            if is_leader and self._keyring.lacks_secret:
+        if (state := self.refresh()) is None:
+            if is_leader:
                 await self._generate()
             return False
         self._keyring.save()
-        if state.is_sealed or self._meta.cluster_version() < V0_10_GENERATED_SECRET:
-            return state.is_sealed
+        if state.is_sealed:
+            return True
+        require_version(self._meta.cluster_version(), V0_10_GENERATED_SECRET, "sealing")
         if self._store_id not in state.holders:
             await self._meta.ask(_HOLD, self._store_id, within(ASK_TIMEOUT_S))
-        elif is_leader and not self._credentials.principals(may_be_old=True).is_open:
+        elif is_leader and self._has_credentials():
             await self._seal()
         return False
+
+    def _has_credentials(self) -> bool:
+        """The key of a folder's owner does not count, since the cluster does not store it."""
+        return not self._credentials.principals(may_be_old=True).credentials.is_open
 
     # At the meta leader.
 
     async def _generate(self) -> None:
-        if self._newest()[0] is None:
-            await self._commit(_State(self._keyring.draw()))
+        if self._newest()[0] is None and (secret := self._keyring.draw()) is not None:
+            await self._commit(_State(secret))
 
     async def _serve_hold(self, peer: NodeId, store_id: str) -> None:
         state, stores = self._newest()
@@ -136,3 +147,15 @@ class GeneratedSecret:
 
 def _state_in(value: bytes | None) -> _State | None:
     return None if value is None else _decode(value)
+
+
+async def _change_of(replica: Replica, applied: int) -> None:
+    """Wait until ``replica`` has another role, or has applied an entry after ``applied``."""
+    changes = (replica.reached(applied + 1), replica.changed_role())
+    try:
+        done, _ = await asyncio.wait(changes, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for change in changes:
+            change.cancel()
+    for change in done:
+        change.result()

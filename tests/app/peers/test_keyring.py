@@ -31,6 +31,15 @@ def test_a_configured_secret_excludes_the_generated_one_unless_it_is_rotated_fro
         assert (len(keyring.signing()), len(keyring.verifying())) == (1, count)
 
 
+def test_a_configured_secret_in_the_data_folder_is_not_overwritten(tmp_path):
+    (tmp_path / SECRET_FILE).write_text(SECRET)
+    keyring = PeerKeyring(SECRET, accepted=GENERATED)
+    keyring.load(tmp_path)
+    keyring.learn(GENERATED, is_sealed=True)
+    keyring.save()
+    assert (tmp_path / SECRET_FILE).read_text() == SECRET
+
+
 def test_certificates_need_no_secret():
     keyring = PeerKeyring(has_certificates=True)
     assert not keyring.lacks_secret
