@@ -106,6 +106,12 @@ def test_missing_nodes_are_not_created_for_integers_saved_as_floats(s, rows):
     assert (s.load(f"{options} --id-type string"), s.counts()) == (0, (4, 2))
 
 
+def test_a_bulk_load_refuses_floats_as_ids_before_it_closes_the_cluster(new):
+    write(links="source,target\n1,2.0\n")
+    assert new.load("--bulk --edges L=links.csv --create-missing-nodes") == 2
+    assert new.rows("CREATE (n {id: 1}) RETURN n.id") == [(1,)]
+
+
 def test_failed_edges_are_retried_with_missing_nodes(s):
     write(knows=KNOWS + "3,9,2022\n")
     assert (s.load(FILES), s.counts()) == (3, (3, 2))

@@ -73,6 +73,14 @@ def test_an_end_is_read_like_the_keys_of_the_graph(s, label, ends, option, store
     assert s.counts() == (2, 2)
 
 
+def test_whole_floats_as_ends_find_the_float_keys_of_the_graph(s):
+    s.db.cypher("CREATE (:Depth {id: 1.0}), (:Depth {id: 2.5})")
+    write(links="source,target\n1.0,2.5\n")
+    missing = "--create-missing-nodes --missing-label Depth"
+    assert s.load(f"--update --node-key Depth=id --edges L=links.csv {missing}") == 0
+    assert (s.counts(), s.edges()) == ((2, 1), [(1.0, "L", 2.5)])
+
+
 def test_an_end_that_may_be_either_of_two_numbers_creates_no_node(s):
     write(sizes="id:float\n1.5\n", links='source,target\n1.5,2.5\n1.5,"7,000"\n')
     options = "--nodes P=sizes.csv --edges L=links.csv --create-missing-nodes --missing-label P"

@@ -44,7 +44,11 @@ from kotoba_server.importer.planning.derived import Identified, Input, identify
 from kotoba_server.importer.planning.foreign_keys import foreign_keys
 from kotoba_server.importer.planning.inputs import sources_of
 from kotoba_server.importer.planning.merge_keys import MergeKeys, merge_keys
-from kotoba_server.importer.planning.missing_nodes import missing_nodes, require_ends
+from kotoba_server.importer.planning.missing_nodes import (
+    missing_nodes,
+    refuse_floats_as_ids,
+    require_ends,
+)
 from kotoba_server.importer.planning.preview import (
     dry_run,
     print_detected,
@@ -249,6 +253,7 @@ class _Run:
     async def _bulk_load(self) -> list[FileReport]:
         again = self._options.again or await self._reruns.before_bulk_load()
         require_ends(self._inputs, lambda space: not again and self._ledger.names.has_space(space))
+        refuse_floats_as_ids(self._inputs)  # Refuse before the cluster is closed.
         bulk = BulkLoad(self._api, self._ledger, self._meter)
         await bulk.begin(again=again)
         require_same_rows(self._ledger, self._identified)

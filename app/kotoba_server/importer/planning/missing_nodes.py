@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from kotoba_server.importer.ledger import Ledger
 from kotoba_server.importer.ledger.names import is_cid
-from kotoba_server.importer.model.columns import BadValue, Column, value_of
+from kotoba_server.importer.model.columns import FLOAT_KEY, BadValue, Column, value_of
 from kotoba_server.importer.model.notations import WHOLE_FLOAT, Notation
 from kotoba_server.importer.model.rows import BadRow, ColumnBatch, EdgeRow, Key, NodeRow, Row, Rows
 from kotoba_server.importer.model.sources import BadSource
@@ -22,7 +22,7 @@ from kotoba_server.importer.planning.derived import (
 )
 from kotoba_server.importer.planning.id_columns import other_id_column
 
-__all__ = ["PLAIN_INT", "MissingNodes", "missing_nodes", "require_ends"]
+__all__ = ["PLAIN_INT", "MissingNodes", "missing_nodes", "refuse_floats_as_ids", "require_ends"]
 
 PLAIN_INT: Final = "plain integer or text"
 """The type of numeric IDs without a precedent. Unlike a key, it keeps ``2.0`` apart from ``2``."""
@@ -41,7 +41,7 @@ class MissingNodes(Derived):
     def __init__(self, edges: Input, end: int, labels: Sequence[str], ledger: Ledger) -> None:
         what = ("start nodes", "end nodes")[end]
         super().__init__(edges, edges, "nodes", what=what, tag=repr((what, list(labels))))
-        self._end = end
+        self.end = end
         self._labels = list(labels)
         self._ledger = ledger
         self._nulls = {"\\N", *file_of(edges).options.nulls}
@@ -76,10 +76,10 @@ class MissingNodes(Derived):
 
     def _ends(self, rows: Rows) -> Iterator[tuple[Key, int]]:
         if isinstance(rows, ColumnBatch):
-            ends = zip(rows.named[self._end].keys, rows.lines, strict=True)
+            ends = zip(rows.named[self.end].keys, rows.lines, strict=True)
             return (end for end in ends if not is_cid(end[0][1]))
         edges = (row for row in rows if isinstance(row, EdgeRow))
-        pairs = (((edge.source, edge.target)[self._end], edge.line) for edge in edges)
+        pairs = (((edge.source, edge.target)[self.end], edge.line) for edge in edges)
         return (pair for pair in pairs if not is_cid(pair[0][1]))
 
     def _node(self, key: Key, line: int) -> NodeRow | BadRow:
@@ -108,19 +108,22 @@ def _has_numeric_ids(edges: Input) -> bool:
 def missing_nodes(
     inputs: Sequence[Input], labels: Sequence[str], ledger: Ledger
 ) -> list[MissingNodes]:
-    """Return the inputs that create the ends of all edges. Raises BadSource."""
+    """Return the inputs that create the ends of all edges."""
     edges = [one for one in inputs if one.kind == "edges"]
-    for one in edges:
-        _refuse_floats_as_ids(one)
     return [MissingNodes(one, end, labels, ledger) for one in edges for end in (0, 1)]
 
 
-def _refuse_floats_as_ids(edges: Input) -> None:
-    """A column of IDs such as ``1.0`` would create a second node beside each node ``1``."""
-    if file_of(edges).options.id_type == "string":
-        return
-    rows = [row for row in first_rows(edges) if isinstance(row, EdgeRow)]
-    for names in ([row.source[1] for row in rows], [row.target[1] for row in rows]):
+def refuse_floats_as_ids(inputs: Sequence[Input]) -> None:
+    """Raise BadSource for a column of ends such as ``1.0``, unless the keys are floats.
+
+    It would create a second node beside each node ``1``.
+    """
+    for nodes in (one for one in inputs if isinstance(one, MissingNodes)):
+        edges = nodes.origin
+        if nodes.id_kind == FLOAT_KEY or file_of(edges).options.id_type == "string":
+            continue
+        rows = (row for row in first_rows(edges) if isinstance(row, EdgeRow))
+        names = [(row.source, row.target)[nodes.end][1] for row in rows]
         if names and all(map(WHOLE_FLOAT.fullmatch, names)):
             raise BadSource(
                 f"{title_of(edges)}: IDs such as {names[0]!r} look like integers that were saved "

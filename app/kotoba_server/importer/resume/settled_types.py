@@ -36,7 +36,11 @@ from kotoba_server.importer.planning.derived import (
 )
 from kotoba_server.importer.planning.inference import declared_precedents
 from kotoba_server.importer.planning.merge_keys import MergeKeys
-from kotoba_server.importer.planning.missing_nodes import PLAIN_INT, MissingNodes
+from kotoba_server.importer.planning.missing_nodes import (
+    PLAIN_INT,
+    MissingNodes,
+    refuse_floats_as_ids,
+)
 from kotoba_server.importer.planning.precedents import KEY_KINDS, following, precedent_in
 from kotoba_server.importer.planning.samples import (
     labels_of,
@@ -111,6 +115,7 @@ class SettledTypes:
                 unsettled.append(one)
         every = [one for one in inputs if isinstance(one, MissingNodes)]
         await self._settle_ids(unsettled, every, sources)
+        refuse_floats_as_ids(every)
         return [
             one._replace(input=settled, types=_types_of(settled))
             for one, settled in zip(planned, inputs, strict=True)
