@@ -81,6 +81,25 @@ def test_whole_floats_as_ends_find_the_float_keys_of_the_graph(s):
     assert (s.counts(), s.edges()) == ((2, 1), [(1.0, "L", 2.5)])
 
 
+@pytest.mark.parametrize(
+    ("nodes", "ends", "ids"),
+    [
+        ("id:ID{id-type:int}\n1", '1,2000\n1,"2,000"', [1, 2000]),
+        ("id:ID{id-type:int}\n1", '"2,000",1\n1,2000', [1, 2000]),
+        ("id:ID{id-type:int}\n1\n2000", '1,1\n1,"2,000"', [1, 2000]),
+        ("id:ID{id-type:float}\n1.0\n2.5", "1.0,2.5\n1,2.5", [1.0, 2.5]),
+    ],
+    ids=["one end", "both ends", "plain in the nodes", "float in the nodes"],
+)
+def test_a_second_spelling_of_a_key_creates_no_node(s, nodes, ends, ids):
+    write(sizes=f"{nodes}\n", links=f"source,target\n{ends}\n")
+    options = "--nodes P=sizes.csv --edges L=links.csv --create-missing-nodes --missing-label P"
+    for _ in range(2):
+        assert (s.load(options), s.counts()) == (3, (2, 1))
+        assert "another spelling" in s.said
+    assert s.rows("MATCH (n:P) RETURN n.id") == [(one,) for one in ids]
+
+
 def test_an_end_that_may_be_either_of_two_numbers_creates_no_node(s):
     write(sizes="id:float\n1.5\n", links='source,target\n1.5,2.5\n1.5,"7,000"\n')
     options = "--nodes P=sizes.csv --edges L=links.csv --create-missing-nodes --missing-label P"

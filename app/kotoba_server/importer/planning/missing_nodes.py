@@ -2,10 +2,10 @@
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, Final
 
-from kotoba_server.importer.ledger import Ledger
+from kotoba_server.importer.ledger import Ledger, Place
 from kotoba_server.importer.ledger.names import is_cid
 from kotoba_server.importer.model.columns import FLOAT_KEY, BadValue, Column, value_of
 from kotoba_server.importer.model.notations import WHOLE_FLOAT, Notation
@@ -36,6 +36,9 @@ class MissingNodes(Derived):
 
     Each end is an input of its own, so that a line yields at most one node. The first line with an
     ID claims it in the ledger, which keeps memory flat and lets every attempt decide alike.
+
+    Edges find their ends by text, but ``2000`` and ``2,000`` may be one key. The first spelling of
+    a key gets the node, and any other fails.
     """
 
     def __init__(self, edges: Input, end: int, labels: Sequence[str], ledger: Ledger) -> None:
@@ -46,6 +49,7 @@ class MissingNodes(Derived):
         self._ledger = ledger
         self._nulls = {"\\N", *file_of(edges).options.nulls}
         self._notation = Notation(decimal=file_of(edges).options.decimal)
+        self._has_earlier_spellings = False
         self.id_kind = PLAIN_INT if _has_numeric_ids(edges) else None
         """The type of the property ``id``: ``PLAIN_INT``, that of a key, or None for text."""
 
@@ -54,10 +58,11 @@ class MissingNodes(Derived):
         for key, line in self._ends(rows):
             if key[1] not in self._nulls:
                 firsts.setdefault(key, line)
-        if numbers is not None:
-            held = self._ledger.names.claim_new(firsts, numbers(self))
+        file = None if numbers is None else numbers(self)
+        if file is not None:
+            held = self._ledger.names.claim_new(firsts, file)
             firsts = {key: line for key, line in firsts.items() if key in held}
-        return [self._node(key, line) for key, line in firsts.items()]
+        return [self._node(key, file, line) for key, line in firsts.items()]
 
     def labels(self) -> set[str]:
         """Return the labels of the nodes. "" stands for none."""
@@ -82,18 +87,48 @@ class MissingNodes(Derived):
         pairs = (((edge.source, edge.target)[self.end], edge.line) for edge in edges)
         return (pair for pair in pairs if not is_cid(pair[0][1]))
 
-    def _node(self, key: Key, line: int) -> NodeRow | BadRow:
+    def _node(self, key: Key, file: int | None, line: int) -> NodeRow | BadRow:
         space, name = key
         try:
             value = self._id_of(name)
         except BadValue as error:
             return BadRow(line, str(error), key)
+        if file is not None and (first := self._other_spelling(key, value, file, line)):
+            why = f"{name[:80]!r} is another spelling of the ID in {first.seen_from(file)}"
+            return BadRow(line, why, key)
         return NodeRow(line, key, self._labels or ([space] if space else []), {"id": value})
+
+    def _other_spelling(self, key: Key, value: Any, file: int, line: int) -> Place | None:
+        """Claim the value of a new name. Return the row that has it under another name, if any."""
+        if self.id_kind == PLAIN_INT or isinstance(value, str):
+            return None
+        names, plain = self._ledger.names, _plain_name(key[0], value)
+        if plain != key and names.digest(plain) is not None:
+            return names.holder(plain)
+        if not self._has_earlier_spellings:
+            self._claim_earlier_spellings()
+        return self._ledger.merges.first_of(repr(plain).encode(), file, line)
+
+    def _claim_earlier_spellings(self) -> None:
+        """Claim the values of the written nodes, except those that their plain name finds."""
+        self._has_earlier_spellings = True
+        for key, _ in self._ledger.names.written():
+            with suppress(BadValue):
+                if _INTEGER.fullmatch(key[1]) or isinstance(value := self._id_of(key[1]), str):
+                    continue
+                if (plain := _plain_name(key[0], value)) != key:
+                    file, _name, line = self._ledger.names.holder(key)
+                    self._ledger.merges.first_of(repr(plain).encode(), file, line)
 
     def _id_of(self, name: str) -> Any:
         if self.id_kind == PLAIN_INT:
             return int(name) if _INTEGER.fullmatch(name) else name
         return value_of(Column("id", "id", self.id_kind, notation=self._notation), name, "")
+
+
+def _plain_name(space: str, value: float) -> Key:
+    """Return the one name that stands for all spellings of a number or boolean."""
+    return space, str(int(value) if type(value) is float and value.is_integer() else value)
 
 
 def _has_numeric_ids(edges: Input) -> bool:
