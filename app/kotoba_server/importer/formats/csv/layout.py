@@ -1,7 +1,7 @@
 """Layout detection for CSV: finds the dialect and the header in the first lines of a file.
 
 Each finding that departs from plain CSV yields a note, and an option overrides it. Nothing is
-guessed about a file that ``kotoba`` wrote, which has a column of the type ``escaped`` or ``json``.
+guessed about a file with a column of the type ``escaped`` or ``json``.
 """
 
 import io
