@@ -183,6 +183,14 @@ def test_results_download_as_png_and_as_csv_whose_formulas_stay_text(page):
             [{"a": tagged("date", "1984-10-11"), "b": ["x", "y"], "c": 1.0}, {}],
         ),
         ("['Ada', true, 2.0]", "a,b,c", [{"a": "Ada", "b": True, "c": 2.0}]),
+        *(
+            (
+                f"['Oslo', 5], ['Rome', 2], [null, {count}]",
+                header,
+                [{"a": "Oslo", "b": 5}, {"a": "Rome", "b": 2}, {"b": count}],
+            )
+            for count, header in ((1, "a,b,c"), (7, "a:escaped,b,c"))
+        ),
     ],
 )
 def test_a_downloaded_table_imports_unchanged(page, rows, header, expected):

@@ -10,9 +10,10 @@ Programs read columns by name, so the header is plain as far as a default import
    or ``json``. A file with such a column is read verbatim.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from io import BytesIO
+from itertools import batched, chain, pairwise
 from typing import Any, BinaryIO, Final
 
 from cluster_core.common.spreadsheets import is_formula
@@ -33,12 +34,14 @@ from kotoba_server.importer.formats.csv.delimited import has_plain_layout
 from kotoba_server.importer.formats.csv.footers import TOTAL_LABELS, is_subtotal, may_be_footer
 from kotoba_server.importer.formats.csv.headings import filled
 from kotoba_server.importer.formats.csv.layout import RECORDS_JUDGED
+from kotoba_server.importer.model.content import Cells
 from kotoba_server.importer.model.notations import NULL_MARKERS, exact_number, number_readings
 from kotoba_server.importer.model.role_names import may_be_plain_id
 
 __all__ = ["DelimitedResult", "protection_notes"]
 
 _TEXTS: Final = ("string", "escaped")
+_SUMMED_ROWS: Final = 1_000
 _INFERRED_FLOATS: Final = (1e-7, 1e15)
 """Beyond these magnitudes, inference may take a float for a code, or find too many digits."""
 
@@ -90,9 +93,12 @@ def _is_word(text: str) -> bool:
 
 
 class DelimitedResult:
-    """Observes all rows, and then writes them."""
+    """Observes all rows, and then writes them. ``reread`` yields the observed batches again."""
 
-    def __init__(self, names: Sequence[str], delimiter: str) -> None:
+    def __init__(
+        self, names: Sequence[str], delimiter: str, reread: Callable[[], Iterable[list[list[Any]]]]
+    ) -> None:
+        self._reread = reread
         self._columns = list(map(_Column, names))
         self._delimiter = delimiter
         self._head: list[list[Any]] = []
@@ -140,10 +146,17 @@ class DelimitedResult:
         return JSON in kinds or any(column.needs_type for column in self._columns)
 
     def _may_be_misread(self, kinds: Sequence[str]) -> bool:
-        if self._has_doubtful_row or (self._last and may_be_footer(_fields(self._last))):
+        if self._has_doubtful_row:
+            return True
+        if self._last and may_be_footer(_fields(self._last), self._cells_above_last()):
             return True
         self._write(head := BytesIO(), kinds, self._head)
         return not has_plain_layout(head.getvalue().decode(), self._header(kinds), self._delimiter)
+
+    def _cells_above_last(self) -> Iterator[Cells]:
+        above = (row for row, _ in pairwise(chain.from_iterable(self._reread())))
+        for rows in batched(map(_fields, map(_storable, above)), _SUMMED_ROWS, strict=False):
+            yield Cells(range(len(rows)), list(zip(*rows, strict=True)), ())
 
     def _header(self, kinds: Sequence[str]) -> list[str]:
         omitted = ("string",) if self._is_typed(kinds) else ("string", "int", "float", "bool")

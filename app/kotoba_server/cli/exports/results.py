@@ -38,13 +38,13 @@ def write_result(
             objects = (dict(zip(columns, row, strict=True)) for row in rows)
             stream.write(b"".join(orjson.dumps(one) + b"\n" for one in objects))
         return []
-    if target.format == "parquet":
-        from kotoba_server.cli.exports.parquet_results import ParquetResult
-
-        table: DelimitedResult | ParquetResult = ParquetResult(columns)
-    else:
-        table = DelimitedResult(columns, DELIMITERS[target.format])
     with closing(Spool(target.spool_folder)) as spool:
+        if target.format == "parquet":
+            from kotoba_server.cli.exports.parquet_results import ParquetResult
+
+            table: DelimitedResult | ParquetResult = ParquetResult(columns)
+        else:
+            table = DelimitedResult(columns, DELIMITERS[target.format], spool.peek)
         for rows in batches:
             spool.add(rows)
             table.observe(rows)

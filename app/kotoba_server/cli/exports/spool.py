@@ -46,15 +46,17 @@ class Spool:
         self._rows += len(rows)
         self._size += len(packed)
 
+    def peek(self) -> Iterator[Any]:
+        """Yield the batches, and keep them. None may be added afterwards."""
+        for segment in self._segments:
+            yield from _batches_in(segment, list)
+
     def batches(self, meter: Meter, phase: str, batch_type: type[Sized] = list) -> Iterator[Any]:
         """Remove and yield the batches as they were added, and show the progress."""
         meter.begin(phase, self._rows)
         while self._segments:
             with self._segments[0] as segment:
-                segment.seek(0)
-                while length := int.from_bytes(segment.read(_LENGTH_BYTES)):
-                    encoded = zstd.decompress(segment.read(length))
-                    rows = msgspec.msgpack.decode(encoded, type=batch_type)
+                for rows in _batches_in(segment, batch_type):
                     yield rows
                     meter.advance(meter.rows + len(rows), len(rows))
             self._segments.popleft()
@@ -63,3 +65,9 @@ class Spool:
         for segment in self._segments:
             with suppress(OSError):  # closing repeats a write that has failed
                 segment.close()
+
+
+def _batches_in(segment: IO[bytes], batch_type: type[Sized]) -> Iterator[Sized]:
+    segment.seek(0)
+    while length := int.from_bytes(segment.read(_LENGTH_BYTES)):
+        yield msgspec.msgpack.decode(zstd.decompress(segment.read(length)), type=batch_type)

@@ -94,6 +94,27 @@ function hasNoWords(values: readonly unknown[]): boolean {
   return present.length > 0 && present.every((one) => typeof one === "string" && NO_WORD.test(one));
 }
 
+/** The rule of `footers.py`: a last row without a label, in which a number is its column's sum. */
+function mayEndInTotals(rows: Rows): boolean {
+  const [above, last] = [rows.slice(0, -1), rows.at(-1)];
+  if (above.length < 2 || last?.[0] !== null) return false;
+  return last.some((value, place) => {
+    if (!isNumber(value)) return NO_WORD.test(cellOf(value)); // Text has many more notations.
+    const column = above.map((row) => readingsOf(row[place]));
+    const sums = [0, 1].map((mark) => column.reduce((sum, one) => sum + (one[mark] || 0), 0));
+    const isClose = (sum: number, number: number) =>
+      sum !== 0 && Math.abs(sum - number) <= Math.max(0.005, 1e-9 * Math.abs(sum));
+    return sums.some((sum) => readingsOf(value).some((number) => isClose(sum, number)));
+  });
+}
+
+/** A number as it is read with a decimal point, and with a decimal comma. NaN is no reading. */
+function readingsOf(value: unknown): number[] {
+  const text = cellOf(value);
+  const fitsComma = /^-?(?:\d+|[1-9]\d{0,2}\.\d{3})(?:e.*)?$/i.test(text);
+  return [Number(text), fitsComma ? Number(text.replace(".", "")) : NaN];
+}
+
 function mayBeMisread(names: readonly string[], rows: Rows): boolean {
   const shapeOf = (text: string) => text.trim().replace(/\d+/g, "0");
   const shapes = new Set(names.map(shapeOf));
@@ -101,7 +122,8 @@ function mayBeMisread(names: readonly string[], rows: Rows): boolean {
     typeof text === "string" && (shapes.has(shapeOf(text)) || LAYOUT.some((one) => one.test(text)));
   return (
     names.some((name) => /^\d|[@,;]/.test(name)) ||
-    [rows[0], rows.at(-1)].some((row) => row?.[0] === null) ||
+    rows[0]?.[0] === null ||
+    mayEndInTotals(rows) ||
     rows.some((row) => row.every((value) => value === null) || row.flat().some(isDoubtful))
   );
 }

@@ -45,13 +45,21 @@ def is_subtotal(fields: Sequence[str]) -> bool:
     return label in TOTAL_LABELS and bool(numbers) and filled(fields) < len(fields)
 
 
-def may_be_footer(fields: Sequence[str]) -> bool:
-    """Test whether :func:`footer_of` may object to a last row, whatever the rows above it."""
-    label, numbers = _label_and_numbers(fields)
+def may_be_footer(fields: Sequence[str], above: Iterable[Cells]) -> bool:
+    """Test whether :func:`footer_of` may object to a last row. Few rows need ``above`` read."""
     first = fields[0].strip()
     if filled(fields) == 1 and (_REMARK.fullmatch(first) or first in TOTAL_LABELS):
         return True
-    return bool(numbers) and (label in TOTAL_LABELS or label == first == "")
+    return any(_signs_of_totals(fields, above))
+
+
+def _signs_of_totals(fields: Sequence[str], above: Iterable[Cells]) -> tuple[bool, bool]:
+    """Test whether a row of numbers has a label such as Total, and whether it adds up."""
+    label, numbers = _label_and_numbers(fields)
+    is_labelled = label in TOTAL_LABELS
+    if not numbers or not (is_labelled or (label == "" and not fields[0].strip())):
+        return False, False
+    return is_labelled, _adds_up(numbers, above)
 
 
 def _label_and_numbers(fields: Sequence[str]) -> tuple[str | None, dict[int, list[float]]]:
@@ -120,11 +128,7 @@ def _tail(text: TextFile, layout: Layout) -> list[list[str]]:
 def _is_total(
     text: TextFile, line: int, fields: Sequence[str], rows_until: Callable[[int], Iterable[Cells]]
 ) -> bool:
-    label, numbers = _label_and_numbers(fields)
-    is_labelled = label in TOTAL_LABELS
-    if not numbers or not (is_labelled or (label == "" and not fields[0].strip())):
-        return False
-    adds_up = _adds_up(numbers, rows_until(line - 1))
+    is_labelled, adds_up = _signs_of_totals(fields, rows_until(line - 1))
     if is_labelled and adds_up:
         return True
     if is_labelled or adds_up:
