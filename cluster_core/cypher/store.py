@@ -56,7 +56,6 @@ from cluster_core.scan.plan import Direction, OrderBy, Where
 from cluster_core.search.conditions import Condition
 
 __all__ = [
-    "ANY_KEY",
     "BLIND",
     "BatchOutcome",
     "BatchWork",
@@ -81,16 +80,14 @@ __all__ = [
 
 Of = Literal["nodes", "edges"]
 
-ANY_KEY: Final = None
-
 
 class Intent(NamedTuple):
     """Tells a deliberate change of a hidden property from one that would destroy it by mistake."""
 
     is_removal: bool = False
     """True if its nulls are written out, as in ``REMOVE``, and not computed."""
-    keys_read: frozenset[str | None] = frozenset()
-    """The keys of the element that the statement has read by then, or ``ANY_KEY``."""
+    has_read: Callable[[str], bool] | None = None
+    """Tests whether the statement has read a key from the graph by then."""
 
 
 BLIND: Final = Intent()

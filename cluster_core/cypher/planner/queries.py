@@ -172,6 +172,7 @@ def plan_fragment(
 def _builder(
     query: bound_tree.Query, info: StatementInfo, text: str, estimates: Estimates
 ) -> PlanBuilder:
+    dependencies = Dependencies(query, info)
     statement = Statement(
         ExplainFormatter(text, info.names),
         estimates,
@@ -179,8 +180,8 @@ def _builder(
         query.writes,
         len(info.names),
         _nested,
-        Dependencies(query, info),
-        KeyReads(query),
+        dependencies,
+        KeyReads(query, dependencies),
         info.kinds,
         info.trail_slots,
         info.segment_slots,
@@ -394,7 +395,7 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
     independence = builder.statement.dependencies.independence(changes)
     groups = updates.grouped(settings)
     for group in groups:
-        intent = builder.statement.key_reads.intent_of([setting.change for setting in group])
+        intent = builder.statement.key_reads.of_changes([setting.change for setting in group])
         group[0] = group[0]._replace(intent=intent)
     return updates.Settings(groups, sorted(slots), independence, builder.write_orders)
 
@@ -539,6 +540,8 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         pairs = zip(call.arguments, procedure.takes.values(), strict=False)
         is_stable = all(starmap(builder.statement.dependencies.is_stable, pairs))
         stage = partial(stage, has_stable_arguments=is_stable)
+    if procedure.writes and not procedure.in_transactions:
+        stage = partial(stage, intent=builder.statement.key_reads.after(call.arguments))
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
     filters_last = is_declared_eager(call) and not call.optional
     if call.where is not None and not filters_last:

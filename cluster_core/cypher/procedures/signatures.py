@@ -24,7 +24,7 @@ from cluster_core.cypher.functions.special_forms import SpecialForm
 from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.requirements import ADMIN
 from cluster_core.cypher.statements import Program, Table
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Intent, Store
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = [
@@ -90,6 +90,11 @@ class Invocation(Protocol):
     @property
     def yielded(self) -> frozenset[str]:
         """The outputs that the statement reads. The others need not be computed."""
+        ...
+
+    @property
+    def intent(self) -> Intent:
+        """For the assignments of values that the statement has computed."""
         ...
 
     @property

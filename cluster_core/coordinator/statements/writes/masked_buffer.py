@@ -40,7 +40,7 @@ from cluster_core.coordinator.statements.writes.checked_buffer import (
 )
 from cluster_core.coordinator.statements.writes.elements import Elements, identity_of, is_new
 from cluster_core.coordinator.statements.writes.write_buffer import State, differences, state_of
-from cluster_core.cypher.store import ANY_KEY, BLIND, Intent, PlainMaps
+from cluster_core.cypher.store import BLIND, Intent, PlainMaps
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import Forbidden
 from cluster_core.graph.model.blocks import present
@@ -236,7 +236,7 @@ class MaskedBuffer(CheckedBuffer):
 
 
 def _require_independent(key: str, value: Value, intent: Intent) -> None:
-    if value is None or not intent.keys_read.isdisjoint((key, ANY_KEY)):
+    if value is None or (intent.has_read and intent.has_read(key)):
         raise Forbidden(
             f"Permission denied: `{key[:100]}` is hidden from your user and reads as null, so this "
             "assignment would erase it. Leave the key out, set it without reading it, or REMOVE it"

@@ -10,7 +10,7 @@ from cluster_core.cypher.functions.apoc.virtual import virtual_node, virtual_rel
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.semantics.coercion import coerced
-from cluster_core.cypher.store import BLIND, Intent, Of
+from cluster_core.cypher.store import Intent, Of
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 
 __all__ = ["TABLE"]
@@ -67,14 +67,19 @@ async def _label(call: Invocation, nodes: Datum, labels: Datum, *, how: str) -> 
 
 
 async def _set_all(
-    of: Of, call: Invocation, elements: Datum, keys: Datum, values: Datum, intent: Intent = BLIND
+    of: Of,
+    call: Invocation,
+    elements: Datum,
+    keys: Datum,
+    values: Datum,
+    intent: Intent | None = None,
 ) -> Pages:
     names, values = strings(keys, "keys"), values or []
     if len(names) != len(values):
         raise argument_error("`keys` and `values` must have the same length")
     for element in await elements_of(call, of, elements):
         properties = await storable(call, dict(zip(names, values, strict=True)))
-        call.store.set_properties(element, properties, intent=intent)
+        call.store.set_properties(element, properties, intent=intent or call.intent)
         yield [[element]]
 
 

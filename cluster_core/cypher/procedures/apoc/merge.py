@@ -27,7 +27,7 @@ async def _identity(call: Invocation, given: Datum) -> dict[str, Value]:
 
 async def _update(call: Invocation, matches: Sequence[Element], given: Datum) -> None:
     for element in matches if given else ():
-        call.store.set_properties(element, await storable(call, given))
+        call.store.set_properties(element, await storable(call, given), intent=call.intent)
 
 
 def _lookup(labels: Datum, identity: Datum) -> tuple[tuple[str, ...], tuple[str, ...]]:

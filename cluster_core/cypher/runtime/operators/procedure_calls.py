@@ -31,7 +31,7 @@ from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, 
 from cluster_core.cypher.runtime.vectors import Nodes, Numbers
 from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.statements import Program, Table
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import BLIND, Intent, Store
 from cluster_core.cypher.values import KINDS, Datum, Element, kind_of
 from cluster_core.errors import TooLarge
 
@@ -83,13 +83,17 @@ class ProcedureInvocation:
     """Implements :class:`~cluster_core.cypher.procedures.Invocation`."""
 
     def __init__(
-        self, run: ExecutionContext, procedure: Procedure, yielded: frozenset[str]
+        self,
+        run: ExecutionContext,
+        procedure: Procedure,
+        yielded: frozenset[str],
+        intent: Intent = BLIND,
     ) -> None:
         self._run = run
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
         self.view, self.meter = None if isinstance(run.view, OverlayView) else run.view, run
-        self.yielded = yielded
+        self.yielded, self.intent = yielded, intent
         self.kept_bytes = 0
 
     @property
@@ -119,7 +123,7 @@ class ProcedureInvocation:
         await self._run.load(values)
 
     def on(self, store: Store) -> ProcedureInvocation:
-        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded)
+        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded, self.intent)
         invocation.store = store
         return invocation
 
@@ -169,6 +173,7 @@ class ProcedureCall(Stage):
     yields: list[tuple[int, int]]
     has_stable_arguments: bool = False
     """No write can change them, so the calls use those of the prefetch."""
+    intent: Intent = BLIND
 
     def __post_init__(self) -> None:
         outputs = [*self.procedure.gives, POSITION]
@@ -190,7 +195,7 @@ class ProcedureCall(Stage):
             given = [await argument.value(run, row) for argument in self.arguments]
             arguments = await _coerced(run, self.procedure, given)
         invocation, with_arguments = (
-            ProcedureInvocation(run, self.procedure, self._yielded),
+            ProcedureInvocation(run, self.procedure, self._yielded, self.intent),
             run.passing_bytes,
         )
         await run.spend(_CALL_WORK + _work_of(arguments))

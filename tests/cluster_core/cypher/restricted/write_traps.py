@@ -182,13 +182,32 @@ async def nothing_is_computed_from_a_hidden_key(office):
         "MERGE (b:Employee {name: 'Ada'}) ON MATCH SET b.salary = coalesce(b.salary, 0) + 1",
         "CALL apoc.create.setProperty(a, 'salary', a.salary + 1) YIELD node RETURN 1",
         "MATCH (a)-[r]->() SET r.pin = coalesce(r.pin, 0) + 1",
+        "CALL apoc.create.setProperty(a, 'salary', coalesce(a.salary, 0)) YIELD node RETURN 1",
+        """CALL apoc.merge.node(['Employee'], {name: 'Ada'}, {}, {salary: coalesce(a.salary, 0)})
+        YIELD node RETURN 1""",
+        "SET a.salary = coalesce(properties(a).salary, 0) + 1",
+        "SET a.salary = coalesce(a {.*}.salary, 0) + 1",
+        "WHERE a.salary IS NULL WITH collect(a) AS some FOREACH (b IN some | SET b.salary = 0)",
+        "WITH collect(a) AS some SET (some[0]).salary = coalesce(some[0].salary, 0) + 1",
+        "CALL () { MATCH (b) WHERE b.salary IS NULL RETURN b AS c } SET c.salary = 0",
+        "WITH a, a {.*} AS old SET a.salary = coalesce(old.salary, 0) + 1",
+        "MATCH (b {name: a.name}) SET a.salary = coalesce(b.salary, 0) + 1",
+        "WHERE NOT 'salary' IN keys(a) SET a.salary = 0",
+        "SET a.salary = coalesce(apoc.any.property(a, 'salary'), 0) + 1",
         "SET a.pin = a.pin + 1",  # the refusal does not tell that it has none
     ):
         refusal = await office.refused(Forbidden, f"{ADA} {change}")
         assert "would erase it" in refusal.detail, change
     assert await office.admin(f"{ADA}-[r]->() RETURN a.salary, r.pin") == [[7001, 7002]]
     await office.clerk(
-        f"{ADA} {BOB} SET b.salary = b.salary + 1 SET a.salary = b.salary RETURN a.salary",
+        f"{ADA} UNWIND [{{salary: 1}}] AS row UNWIND keys(row) AS key SET a[key] = row[key]",
+    )
+    await office.clerk(
+        f"""{ADA} UNWIND [{{salary: 2}}] AS row
+        CALL apoc.create.setProperty(a, 'salary', row.salary) YIELD node RETURN node.salary"""
+    )
+    await office.clerk(
+        f"{ADA} {BOB} SET a.salary = 3 SET b.salary = b.salary + 1 RETURN a.salary",
         f"{ADA} CALL apoc.create.removeProperties(a, ['pin']) YIELD node RETURN 1",
     )
     assert await office.admin(f"{ADA} RETURN a.salary") == [[3]]
