@@ -5,6 +5,7 @@ by the denials on the old target. Denials ``ON HOME`` follow the alias instead, 
 target. Copying them would give ``ALTER ALIAS`` power over privileges, so such a switch is refused.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Final
@@ -28,7 +29,7 @@ from cluster_core.errors import InvalidRequest
 
 __all__ = ["require_same_denials"]
 
-_SHOWN_MAX: Final = 10
+_SHOWN_MAX: Final = 100
 
 
 def require_same_denials(
@@ -65,12 +66,20 @@ def require_same_denials(
             }
             missing.update(_restricting(left_behind - missing, rules))
     if missing:
-        commands = sorted(form_of_rule(it.rule).command(f"`{it.role}`") for it in missing)
-        more = f"; and {len(commands) - _SHOWN_MAX} more" if len(commands) > _SHOWN_MAX else ""
+        commands = _commands(missing)
+        lines = "".join(f"  {command};\n" for command in commands[:_SHOWN_MAX])
         raise InvalidRequest(
             f"Users would escape denials that they have on `{before}`. Revoke those, or first "
-            f"run: {'; '.join(commands[:_SHOWN_MAX])}{more}"
+            f"run:\n{lines}Then repeat the command"
         )
+
+
+def _commands(denials: set[Denial]) -> list[str]:
+    """Return one command for each rule, with all its roles."""
+    roles = defaultdict[ActionRule, list[str]](list)
+    for denial in sorted(denials):
+        roles[denial.rule].append(f"`{denial.role}`")
+    return sorted(form_of_rule(rule).command(", ".join(names)) for rule, names in roles.items())
 
 
 def _restricting(denials: Iterable[Denial], rules: set[ActionRule]) -> Iterator[Denial]:

@@ -1,5 +1,6 @@
 """A change of an alias that would lift a denial is refused, and names what is missing."""
 
+import re
 from unittest.mock import patch
 
 import pytest
@@ -27,7 +28,7 @@ async def node(with_users):
 async def missing(node, command):
     with pytest.raises(CypherError, match="Users would escape") as refusal:
         await run(node, command)
-    return refusal.value.detail.partition("first run: ")[2].removesuffix(".").split("; ")
+    return re.findall(r"(?m)^  (.+);$", refusal.value.detail)
 
 
 @pytest.mark.parametrize(
@@ -71,6 +72,13 @@ async def test_the_named_denial_lets_the_change_pass(node, rules, command, neede
 async def test_a_switch_by_which_nobody_gains_passes(node, commands):
     await run(node, "DENY READ {a} ON GRAPH live NODES A TO own", *commands, SWITCH)
     assert node.node.aliases.target_of("live") == "green"
+
+
+async def test_roles_share_a_command(node):
+    await run(node, "DENY WRITE ON GRAPH live TO own, editor")
+    commands = await missing(node, SWITCH)
+    assert commands == ["DENY WRITE ON GRAPH `green` TO `editor`, `own`"]
+    await run(node, *commands, SWITCH)
 
 
 async def test_a_token_may_hold_a_role_without_members(node, monkeypatch):
