@@ -182,7 +182,7 @@ class FakeDatabase(FakeCluster):
         self, statement: str, parameters: Mapping[str, Any] | None = None, **how: Any
     ) -> Statement:
         access = {"CREATE": "write", "DROP": "schema"}.get(statement.partition(" ")[0], "read")
-        needs = Requirements.of({"access", "index" if access == "schema" else access})
+        needs = Requirements.of({"access", "create_index" if access == "schema" else access})
         program: Any = SimpleNamespace(
             access=access, reads_files=False, may_batch=False, requirements=needs
         )
