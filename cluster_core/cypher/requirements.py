@@ -124,8 +124,8 @@ def _refusal(principal: Principal, privilege: Permission, database: str) -> str:
         reason = f"requires {ACTIONS[action].words}, which is denied to your user"
         if generated := [role for role in principal.roles if role.startswith(GENERATED_PREFIX)]:
             reason += (
-                ". An upgrade has denied you the grants that had no effect before it. An "
-                f"administrator lifts that with DROP ROLE `{generated[0]}`"
+                ". An upgrade has denied you the grants that had no effect before it. Once all "
+                f"servers are upgraded, an administrator lifts that with DROP ROLE `{generated[0]}`"
             )
     elif privilege == "write" and principal.write_policy_on(database):
         reason += " without limits: it may change only a part of the graph"

@@ -318,7 +318,13 @@ class Subsystems(ABC):
             else GeneratedSecret(meta, self.members, self.credentials, keyring, self.store_id)
         )
         self.cluster_version = ClusterVersion(
-            meta, self.rpc, self.members, self.member_directory, self.peers_up, raise_format
+            meta,
+            self.rpc,
+            self.members,
+            self.member_directory,
+            self.peers_up,
+            raise_format,
+            self.credentials.store_conversion,
         )
         self.release_check = ReleaseCheck(self.rpc, self.member_directory, self.peers_up)
         self.placements = Placements(

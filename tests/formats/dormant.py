@@ -117,7 +117,7 @@ def as_documented(released: dict[str, Any]) -> dict[str, Any]:
 
 async def generated_denials(http: httpx.AsyncClient) -> list[str]:
     commands = await cypher(http, "SHOW PRIVILEGES AS COMMANDS")
-    return sorted(command for (command,) in commands if "TO `dormant-" in command)
+    return sorted(command for (command,) in commands if "TO `dormant-user-" in command)
 
 
 async def _record_server(url: str, target: Path) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from functools import cache
 import pytest
 
 from cluster_core.catalog.access.dormant_grants import needs_conversion
+from cluster_core.catalog.credentials import generated_role
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import BackupConfig, ClusterConfig, LimitConfig
 from cluster_core.common.scheduling.deadlines import within
@@ -73,6 +74,7 @@ async def test_a_restore_has_the_same_denials_also_before_the_last_of_them(recor
         await restore(http, backups, as_of=as_of, with_keys=True)
         assert await rights(http) == as_documented(FACTS["plain"]["rights"])
         assert await generated_denials(http) == DENIALS
+        assert [generated_role("token", "hiding")] in await cypher(http, "SHOW ROLES")
 
 
 @pytest.mark.full

@@ -25,6 +25,8 @@ table get the conversion only with the cluster version, since earlier servers wo
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -51,6 +53,7 @@ from cluster_core.common.versioning.versions import V0_10_GRANTS_COUNT
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
+    ReadOnly,
     StorageFull,
     TooLarge,
     Unavailable,
@@ -144,7 +147,7 @@ class CredentialTable:
         age_ms: Callable[[], int | None],
         local_keys: tuple[ApiKey, ...] = (),
         *,
-        convert: Callable[[Accounts], Accounts],
+        convert: Callable[..., Accounts],
     ) -> None:
         self._convert = convert
         self._meta = meta
@@ -176,9 +179,13 @@ class CredentialTable:
         """Return the principals of ``credentials``, under the settings of this server."""
         return Principals(self.converted(credentials), self._local_keys)
 
-    def converted(self, credentials: Credentials) -> Credentials:
-        """Return ``credentials``, which an earlier release may have written, in today's meaning."""
-        return Credentials(credentials.keys, self._convert(credentials.accounts))
+    def converted(self, credentials: Credentials, *, has_tokens: bool = False) -> Credentials:
+        """Return ``credentials``, which an earlier release may have written, in today's meaning.
+
+        ``has_tokens`` also converts for single sign-on if this server has none.
+        """
+        convert = partial(self._convert, has_tokens=lambda: True) if has_tokens else self._convert
+        return Credentials(credentials.keys, convert(credentials.accounts))
 
     @property
     def grants_count(self) -> bool:
@@ -263,26 +270,30 @@ class CredentialTable:
             asked = loop.time()
             await self._ask_for_news(asked)
             self._enforce()
-            await self._store_conversion()
+            if self.grants_count and (replica := self._meta.replica) and replica.is_leader:
+                with suppress(KotobaError):  # until the next round
+                    await self.store_conversion()
             await asyncio.sleep(max(0.0, asked + ASK_EVERY_S - loop.time()))
 
-    async def _store_conversion(self) -> None:
-        """Store the denials, so that they no longer depend on the settings of a server."""
-        replica, table = self._meta.replica, self._table
-        if not (replica and replica.is_leader and self.grants_count):
-            return
-        if needs_conversion(table.accounts):
-            accounts = self._accounts
+    async def store_conversion(self) -> None:
+        """Store the denials, so that they no longer depend on the settings of a server.
+
+        A standby gets those of its borrowed users with its next poll.
+        """
+        self._refresh()
+        while needs_conversion((table := self._table).accounts):
+            accounts = self._principals.credentials.accounts
             try:
                 is_stored = await self.swap(Swap(table.version, accounts), within(ASK_TIMEOUT_S))
-            except KotobaError as error:
-                log.debug("dormant grants are not yet stored as denials: %s", error.detail)
+            except ReadOnly:
                 return
-            if is_stored and (added := accounts.roles[len(table.accounts.roles) :]):
+            if not is_stored:
+                await self.read(within(ASK_TIMEOUT_S))
+            elif added := len(accounts.roles) - len(table.accounts.roles):
                 log.warning(
-                    "grants that were dormant are now denied by the roles %s; SHOW PRIVILEGES "
-                    "lists the denials, and DROP ROLE lifts them",
-                    ", ".join(role.name for role in added),
+                    "grants that were dormant are now denied by %d roles named dormant-…; SHOW "
+                    "PRIVILEGES lists the denials, and DROP ROLE lifts them",
+                    added,
                 )
 
     async def _ask_for_news(self, now: float) -> None:

@@ -10,7 +10,8 @@ The leader of the meta group raises it in three steps:
 1. It waits until every member is connected and has announced the newer protocol in its hello. A
    member that is down blocks the upgrade, because it may come back with an older release.
 2. Every member raises the format of its data folder, durably. Older releases refuse such a folder.
-3. It commits the version, unless a server has joined since step 1.
+3. It migrates what must be stored by the time anybody sees the version, and commits the version,
+   unless a server has joined since step 1.
 
 So no server receives data in a new format before its folder is closed to older releases, and a
 server whose folder an older release still opens can be rolled back and rejoin.
@@ -18,7 +19,7 @@ server whose folder an older release still opens can be rolled back and rejoin.
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from cluster_core.catalog.meta_group import MetaGroup
@@ -55,7 +56,9 @@ class ClusterVersion:
         member_directory: MemberDirectory,
         connected: Collection[NodeId],
         raise_format: Callable[[int], None],
+        migrate: Callable[[], Awaitable[None]],
     ) -> None:
+        self._migrate = migrate
         self._meta = meta
         self._rpc = rpc
         self._members = members
@@ -100,6 +103,7 @@ class ClusterVersion:
         for outcome in await asyncio.gather(*prepared, return_exceptions=True):
             if outcome is not None:
                 raise outcome
+        await self._migrate()
 
         def commit(members: MemberList) -> MemberList:
             are_prepared = set(self._servers(members)) <= set(servers)

@@ -167,8 +167,11 @@ class RestorePlanner:
         An open cluster also gets the later administrators, if they have replaced all others.
         """
         last, databases = chain.backups[-1], chain.databases()
-        original = self._credentials_at(last, chain.as_of)
-        later = self._credentials_at(newest.backup, TIMESTAMP_MAX)
+        # The old cluster may have had single sign-on, which an open one cannot have yet.
+        original, later = (
+            self._credentials.converted(credentials_at(backup, moment), has_tokens=True)
+            for backup, moment in ((last, chain.as_of), (newest.backup, TIMESTAMP_MAX))
+        )
         if may_have_dropped(original.accounts, later.accounts, databases):
             backups = await BackupRepository(self._targets.open(request.target)).since(last)
             accounts = with_drops_undone(later.accounts, backups, databases, chain.as_of)

@@ -177,7 +177,7 @@ async def test_nothing_is_activated_before_the_version_rises(node, version):
     assert not user(node).may("change", "neo4j")
 
     version(14)
-    await node.node.credentials._store_conversion()
+    await node.node.credentials.store_conversion()
     assert not needs_conversion((await node.node.credentials.read(soon())).accounts)
     denied = ("CREATE CONSTRAINT", "CREATE INDEX", "DROP CONSTRAINT", "DROP INDEX")
     assert await commands(node, f"`{ROLE}`") == [
