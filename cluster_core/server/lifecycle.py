@@ -92,7 +92,7 @@ log = logging.getLogger("kotoba.cluster")
 
 REMOVED: Final = (
     "this server was removed from its cluster and no longer serves; to rejoin, start it with an "
-    "empty data folder and --peers of any member"
+    "empty data folder, --peers of any member, and the secret or a certificate of a secured cluster"
 )
 """The command line of every release recognizes this error by its first seven words."""
 STOP_S: Final = 25.0

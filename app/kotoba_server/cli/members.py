@@ -35,6 +35,7 @@ def _members(
       kotoba members set node2 --zone eu/1
 
     To add a server, start it with an empty data folder and any member's address in --peers.
+    In a secured cluster, it also needs --cluster-secret-file or a certificate.
     """
     if context.invoked_subcommand is None:
         from kotoba_server.cli.commands.members import list_members
@@ -64,6 +65,7 @@ def _members_remove(
       kotoba members remove node3 --force
 
     It can join again with an empty data folder and any member's address in --peers.
+    In a secured cluster, it also needs --cluster-secret-file or a certificate.
     """
     from kotoba_server.cli.commands.members import remove
 

@@ -108,11 +108,13 @@ class Calls:
             if answer is not None:
                 self._accepted[address] = secret
                 return Answer(answer, secret)
-        advice = "; give this one that secret with --cluster-secret-file"
-        raise Refused(
-            f"{address} has a different cluster secret from this server"
-            + (advice if self._keyring.lacks_secret else "")
+        remedy = (
+            "give this one that secret with --cluster-secret-file"
+            if self._keyring.lacks_secret
+            else "give the new server the members' secret with --cluster-secret-file; a generated "
+            "one is the file cluster-secret in a member's data folder"
         )
+        raise Refused(f"{address} has a different cluster secret from this server; {remedy}")
 
     async def _post(
         self, address: str, path: str, body: bytes, secret: ClusterSecret

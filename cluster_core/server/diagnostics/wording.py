@@ -10,9 +10,13 @@ __all__ = ["add_server_command", "counted", "duration", "listed", "make_room"]
 
 def add_server_command(facts: Facts) -> str:
     """Return the command that starts another server and joins it to the cluster."""
-    if any(report.surroundings.is_in_pod for report in facts.reports.values()):
+    hosts = [report.surroundings for report in facts.reports.values()]
+    if any(host.is_in_pod for host in hosts):
         return "helm upgrade RELEASE CHART --reset-then-reuse-values --set replicas=COUNT"
-    return f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
+    command = f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
+    if any(host.certificate for host in hosts):
+        return f"{command} --peer-address=HOST:PORT --tls-cert=FILE --tls-key=FILE --tls-ca=FILE"
+    return command if facts.is_open else f"{command} --cluster-secret-file=FILE"
 
 
 def make_room(facts: Facts, name: NodeName) -> tuple[str, str]:

@@ -142,7 +142,8 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         if not present:
             raise NotFound(
                 f"{name} was removed from this cluster; to let it join again, start it with an "
-                "empty data folder and --peers of any member"
+                "empty data folder, --peers of any member, and the secret or a certificate of a "
+                "secured cluster"
             )
         return min(present, key=lambda member: member.state == "lost")
 

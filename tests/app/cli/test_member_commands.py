@@ -226,7 +226,9 @@ def test_a_member_can_be_removed_retained_and_changed(capsys: pytest.CaptureFixt
     removal.respond(202, json=member("node3", state="lost"))
     assert kotoba("members", "remove", "node3", "--force") == 0
     assert removal.calls[1].request.url.query == b"force=true"
-    assert "node3 is forced out" in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert "node3 is forced out" in said
+    assert "--cluster-secret-file" in said
     change = respx.patch(path).respond(json=member("node3", zone="eu/1"))
     assert kotoba("members", "keep", "node3") == 0
     assert json.loads(change.calls[0].request.content) == {"state": "active"}

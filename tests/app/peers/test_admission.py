@@ -37,7 +37,7 @@ async def test_a_wrong_secret_is_refused_and_logged_once(caplog: pytest.LogCaptu
         assert not a.events
         assert not b.events
         assert caplog.text.count("has a different cluster secret") == 2, caplog.messages
-        with pytest.raises(Refused, match="a different cluster secret"):
+        with pytest.raises(Refused, match=r"a different cluster secret.*--cluster-secret-file"):
             await a.transport.call(b.address, "forming", b"", timeout=CALL_S)
 
 

@@ -32,6 +32,7 @@ from cluster_core.server.diagnostics import (
     Surroundings,
     issues_in,
 )
+from cluster_core.server.diagnostics.wording import add_server_command
 from kotoba_server.cli.client import client_app
 from kotoba_server.cli.server import server_app
 from tests.app.fake_cluster import BACKUP_JOB, PIN
@@ -514,10 +515,28 @@ def test_pods_are_not_told_to_start_servers_or_issue_certificates_by_hand() -> N
     }
 
 
+@pytest.mark.parametrize(
+    ("facts", "options"),
+    [
+        (replace(WELL, is_open=True), ""),
+        (WELL, " --cluster-secret-file=FILE"),
+        (
+            with_report("node2", surroundings=Surroundings(certificate=Certificate(60))),
+            " --peer-address=HOST:PORT --tls-cert=FILE --tls-key=FILE --tls-ca=FILE",
+        ),
+    ],
+)
+def test_a_new_server_is_told_what_admits_it(facts: Facts, options: str) -> None:
+    assert add_server_command(facts).endswith(f"--peers={facts.entrance}{options}")
+
+
 def test_lowering_a_weight_is_advised_only_if_others_can_take_the_replicas() -> None:
     few = with_report("node2", disk_free_bytes=0)
     (issue,) = issues_in(few)
-    assert issue.command == ("kotoba-cluster --node-id=NAME --address=HOST:PORT --peers=node1:7080")
+    assert issue.command == (
+        "kotoba-cluster --node-id=NAME --address=HOST:PORT --peers=node1:7080 "
+        "--cluster-secret-file=FILE"
+    )
     assert "on node2, or start another server" in issue.action
     reports = {**few.reports, "node4": report()}
     (issue,) = issues_in(replace(few, members=[*few.members, member("node4")], reports=reports))

@@ -202,7 +202,8 @@ def _removal(member: Member) -> Notice:
     follow = "to see the progress: kotoba members --watch"
     if member["state"] == "lost":
         again = "started with an empty data folder and --peers of any member, it joins again"
-        return Notice(f"{name} is forced out; others replace it", advice=(again, follow))
+        secret = "in a secured cluster, it also needs --cluster-secret-file or a certificate"
+        return Notice(f"{name} is forced out; others replace it", advice=(again, secret, follow))
     left = _replicas(member["replicas"])
     return Notice(
         f"{name} leaves when its {left} have moved; until then it has to run",
