@@ -6,7 +6,7 @@ Each note has the command that resolves it. Two states are compared as sets of *
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -22,6 +22,7 @@ from cluster_core.catalog.credentials import (
 from cluster_core.common.cypher_names import backticked, expiry_command
 from cluster_core.common.hlc import rfc3339
 from cluster_core.common.reports.status import RestoreNote
+from cluster_core.common.security.principals import GENERATED_PREFIX
 from cluster_core.graph.indexes.definitions import IndexDefinition, name_of
 from cluster_core.graph.model.temporal.types import Duration
 from cluster_core.jobs.archive.manifests import Manifest, Span
@@ -29,7 +30,9 @@ from cluster_core.jobs.ingest.revocations import Revoked
 from cluster_core.migrations.compatibility_level import LEVEL_LOST
 
 __all__ = [
+    "NO_CREDENTIALS",
     "NO_JOURNAL",
+    "UNPROTECTED",
     "bounded",
     "of_administrators",
     "of_building",
@@ -52,6 +55,15 @@ NOTES_BYTES_MAX: Final = 256 << 10
 NO_JOURNAL: Final = RestoreNote(
     "the indexes, constraints and denials are the source's current ones: any that were removed "
     "after the cloned moment are missing"
+)
+
+NO_CREDENTIALS: Final = RestoreNote(
+    "the backup's users, roles and API keys are left out, since this cluster has its own "
+    "credentials; a restore with --with-keys adds them"
+)
+UNPROTECTED: Final = RestoreNote(
+    "the data needed a password or an API key, and is now open to every client, until you create "
+    "a user or key"
 )
 
 _SET_PASSWORD: Final = "SET PASSWORD $password CHANGE NOT REQUIRED"
@@ -138,20 +150,25 @@ def of_revocations(original: Accounts, revoked: Revoked, newest: Accounts) -> It
             else "dropped"
         )
         message = f"the user {user.name} was {what} later, and is suspended"
+        if user.effective_uid not in uids:
+            message += ". If you activate it, its old password works again"
         yield RestoreNote(message, _cypher(f"ALTER USER {backticked(user.name)} SET STATUS ACTIVE"))
 
 
 def of_denials(
-    missing: Iterable[Denial], memberships: Iterable[tuple[str, str]], accounts: Accounts
+    missing: Iterable[Denial], memberships: Sequence[tuple[str, str]], accounts: Accounts
 ) -> Iterator[RestoreNote]:
-    """List the denials and the memberships in their roles that ``accounts`` lacks."""
-    roles = accounts.roles_by_name()
+    """List the denials and the memberships in their roles that ``accounts`` lacks.
+
+    A role that was generated for one user is of no use without that user.
+    """
+    roles, lacked = accounts.roles_by_name(), {role for _, role in memberships}
     for denial in missing:
         holder = UserRole(denial.role).changed([denial.privilege])
         fact = _privilege(next(forms_of(holder, accounts.user_names())), denial.role)
         if denial.role in roles:
             yield RestoreNote(f"{fact.subject} is added, to protect the restored data", fact.remove)
-        else:
+        elif denial.role in lacked or not denial.role.startswith(f"{GENERATED_PREFIX}user-"):
             create = _cypher(f"CREATE ROLE {backticked(denial.role)} IF NOT EXISTS")
             message = f"{fact.subject} is not restored, since the role does not exist"
             yield RestoreNote(message, f"{create} && {fact.add}")

@@ -122,6 +122,10 @@ class RestorePlanner:
         if with_keys:
             credentials, remarks = await self._credentials_of(request, chain, newest)
             self._require_no_escape(credentials.accounts)
+        elif is_exposed:
+            remarks.append(notes.UNPROTECTED)
+        elif _has_credentials(last):
+            remarks.append(notes.NO_CREDENTIALS)
         sources = self._accounts_around(chain)
         denials, of_denials = self._denials_to_add(sources, denials_in, credentials)
         remarks += of_denials
@@ -276,6 +280,8 @@ class RestorePlanner:
         job = replace(job, denials=denials, estimated_bytes=_store_bytes(chain))
         job, remarks[:0] = self._of_past(job, name)
         remarks += _schema_notes(chain, name)
+        if is_exposed:
+            remarks.insert(0, notes.UNPROTECTED)
         require_room_for(len(job.indexes), self._config.limits)
         if name == DEFAULT_NAME:
             remarks[:0] = notes.of_level(last)

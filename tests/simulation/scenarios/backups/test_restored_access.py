@@ -6,8 +6,11 @@ from functools import partial
 import msgspec
 import pytest
 
+from cluster_core.catalog.access.denials import Denial
+from cluster_core.catalog.credentials import Accounts, ActionRule, generated_role
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.ingest.driver import IngestDriver
+from cluster_core.jobs.ingest.notes import of_denials
 from tests.simulation.harness.world import play
 from tests.simulation.schedules import restored_access, users
 from tests.simulation.schedules.database_backups import Site
@@ -139,6 +142,30 @@ def test_an_open_cluster_refuses_one_secured_database_and_its_roles_yield():
         assert not (await principal(site, "ada")).may("access", "shop")
 
     alone(scenario)
+
+
+@pytest.mark.full
+def test_a_secured_cluster_says_that_it_leaves_out_the_users():
+    async def scenario(world):
+        site = await secured(world)
+        await site.back_up()
+        site = await site.lose_everything()
+        await users.create(world.nodes[0], "boss")
+        await site.restore(forget_keys=True)
+        (note,) = (await site.restored()).notes
+        assert "--with-keys" in note.message
+
+    alone(scenario)
+
+
+@pytest.mark.parametrize(
+    ("kind", "memberships", "count"), [("user", [], 0), ("user", ["ada"], 2), ("token", [], 1)]
+)
+def test_no_note_recreates_the_generated_role_of_an_absent_user(kind, memberships, count):
+    role = generated_role(kind, "ada")
+    denial = Denial(role, ActionRule("shop", True, "write"))
+    lost = [(user, role) for user in memberships]
+    assert len(list(of_denials([denial], lost, Accounts()))) == count
 
 
 @pytest.mark.full

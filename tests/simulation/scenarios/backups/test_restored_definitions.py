@@ -102,6 +102,7 @@ def test_a_restore_has_the_definitions_of_its_moment_and_suspends_a_dropped_user
         assert await world.nodes[0].ask(lambda it: it.log_in("app", PASSWORD)) is None
         assert [note.command.split()[2] for note in notes[:-1]] == ["'CREATE", *["'GRANT"] * 6]
         assert "the user app was dropped later" in notes[-1].message
+        assert "its old password works again" in notes[-1].message
         await run_commands(site, notes)
         assert await execute(site, SCHEMA + ACCOUNTS) == expected
 

@@ -252,6 +252,7 @@ def test_secured_data_in_an_open_cluster_is_an_issue_until_the_first_key(options
         await begin(node, **options)
         status = await come_to(world, "done")
         assert status.is_unprotected == await is_reported() == ("without_keys" in options)
+        assert ("open to every client" in str(status.notes)) == status.is_unprotected
         await node.ask(lambda cluster: cluster.create_key("own", "admin", b"1" * 32))
         assert not await is_reported()
 
