@@ -117,11 +117,16 @@ def _needed(principal: Principal, privilege: Permission, database: str) -> str:
     return f"the role {_KEY_ROLES.get(privilege, ADMIN)} for the database `{database}`"
 
 
+def _denied(action: str, database: str) -> str:
+    words, target = ACTIONS[action].words, ACTIONS[action].target
+    return f"{words} ON {target} `{database}`" if target in ("DATABASE", "GRAPH") else words
+
+
 def _refusal(principal: Principal, privilege: Permission, database: str) -> str:
     holder = "user" if principal.is_user else "API key"
     reason = f"requires {_needed(principal, privilege, database)}, which your {holder} lacks"
     if principal.is_denied(action := "write" if privilege == "change" else privilege, database):
-        reason = f"requires {ACTIONS[action].words}, which is denied to your user"
+        reason = f"requires {_denied(action, database)}, which is denied to your user"
         if generated := [role for role in principal.roles if role.startswith(GENERATED_PREFIX)]:
             reason += (
                 ". An upgrade has denied you the grants that had no effect before it. Once all "

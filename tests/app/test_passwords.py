@@ -248,7 +248,7 @@ def test_the_first_user_comes_from_a_variable_or_file_and_is_never_shown(monkeyp
 
 
 async def test_the_refusals_after_a_first_create_user_name_their_cause():
-    cause = "CREATE USER.*--stay-open|--stay-open.*CREATE USER"
+    cause = "restored backup.*CREATE USER.*--stay-open|--stay-open.*CREATE USER"
     async with serving(keys=False) as (cluster, address):
         async with driver_of(cluster, None) as driver, driver.session() as session:
             await (await session.run(f"CREATE USER ada SET PASSWORD '{PASSWORD}'")).consume()

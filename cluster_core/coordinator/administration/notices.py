@@ -54,7 +54,11 @@ _FINDINGS: Final[dict[str, tuple[Notice, str]]] = {
         "These users now write within their rules, and only with Cypher, not with the JSON API",
     ),
     "exempt": ("surprise", "Denials do not apply to these users, who have the role admin"),
-    "unbound": ("surprise", "These users are no longer bound by denials of their roles"),
+    "unbound": (
+        "surprise",
+        "These users are no longer bound by the denials of a role that they lost, only by those of "
+        "their other roles",
+    ),
     "moved": ("surprise", "Denials on the home database no longer cover the former home of"),
     "left home": (
         "lost",

@@ -28,8 +28,8 @@ __all__ = ["Authenticator", "LoginRevoked", "PasswordUnchecked", "new_key"]
 
 _WRONG_PASSWORD: Final = "The user name, password or API key is wrong, or the user is suspended"
 _CLOSED_BY_USER: Final = (
-    ". This cluster was open until its first user turned authentication on, as KOTOBA_AUTH does, "
-    "or CREATE USER on a server without --stay-open"
+    ". This cluster was open until it got a user: from KOTOBA_AUTH, from a restored backup, or "
+    "from CREATE USER on a server without --stay-open"
 )
 _TOO_LONG: Final = f"The credentials are too long: a token may have {TOKEN_BYTES_MAX} bytes"
 _EXPOSED_WHILE_OPEN: Final = (

@@ -11,6 +11,8 @@ from cluster_core.common.security.write_policy import ALL_WRITES, WritePolicy
 from cluster_core.cypher.errors import CypherError, UnsupportedCommand
 from cluster_core.cypher.notifications import gql_status_of
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.requirements import Requirements
+from cluster_core.errors import Forbidden
 from tests.cluster_core.cypher.commands import test_read_rules
 from tests.cluster_core.cypher.commands.test_administration import updates
 from tests.cluster_core.cypher.commands.test_read_rules import (
@@ -192,6 +194,12 @@ async def test_a_token_without_its_groups_has_every_possible_denial(node):
     assert not principal.may_call("execute_procedure", "db.ping")
 
 
+async def test_a_refusal_by_a_denial_names_the_database(node):
+    await run(node, "DENY ACCESS ON DATABASE * TO own")
+    with pytest.raises(Forbidden, match="requires ACCESS ON DATABASE `neo4j`, which is denied"):
+        Requirements().authorize(user(node), "neo4j")
+
+
 async def test_a_command_without_its_apparent_effect_notifies(node):
     for command, expected in (
         ("GRANT WRITE ON GRAPH neo4j TO own", "01000 .*now write.*: ada"),
@@ -212,7 +220,7 @@ async def test_a_command_without_its_apparent_effect_notifies(node):
         ("DENY DELETE ON GRAPH neo4j TO limited", None),
         ("GRANT ROLE limited TO root", "01000 .*do not apply.*: root"),
         ("RENAME ROLE limited TO renamed", None),
-        ("DROP ROLE renamed", "01000 .*no longer bound.*: ada"),
+        ("DROP ROLE renamed", "01000 .*no longer bound.*their other roles: ada"),
         ("CREATE ROLE copy AS COPY OF admin", "01000 .*administers nothing.*: copy"),
     ):
         notifications = (await node.execute_cypher(command)).notifications
