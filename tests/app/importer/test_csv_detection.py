@@ -57,6 +57,13 @@ def test_a_saved_form_reads_like_the_clean_file(tmp_path, content, note):
     assert note in "; ".join(source.notes)
 
 
+@pytest.mark.parametrize("content", ['name\n"Smith, John"\n', 'name,note\n"Smith, John",\n'])
+def test_a_space_within_quotes_is_not_said_to_be_removed(tmp_path, content):
+    ((source, (row,)),) = planned(tmp_path, {"a.csv": content}, ["a.csv"])
+    assert row.properties == {"name": "Smith, John"}
+    assert "spaces" not in "; ".join(source.notes)
+
+
 @pytest.mark.parametrize(
     ("content", "line", "keeping"),
     [

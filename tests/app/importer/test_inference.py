@@ -81,7 +81,7 @@ def test_only_numbers_and_booleans_are_inferred_by_default(tmp_path):
     ((source, (row,)),) = planned(tmp_path, files, ["a.csv"])
     assert list(row.properties.values()) == [1, 1985, 2.5, "01234", "01/02/2024", True]
     assert source.hints == (
-        "day stayed text; --infer-types finds numbers, booleans and dates",
+        "day stayed text; --infer-types also finds dates, and reads yes and no as booleans",
         "zip stayed text because of '01234' in line 2",
     )
     ((source, (row,)),) = planned(tmp_path, files, ["a.csv"], infer_types=False)
@@ -340,7 +340,9 @@ def test_a_hint_leaves_out_the_columns_that_follow_a_precedent(tmp_path):
     files = {"a.csv": "ok,day,n\nyes,2024-01-02,1\nno,2024-01-03,2\nno,2024-01-04,x\n"}
     files["b.csv"] = "ok:bool,n:int\ntrue,1\n"
     (source, _), _ = planned(tmp_path, files, ["P=a.csv", "P=b.csv"])
-    assert source.hints == ("day stayed text; --infer-types finds numbers, booleans and dates",)
+    assert source.hints == (
+        "day stayed text; --infer-types also finds dates, and reads yes and no as booleans",
+    )
 
 
 @pytest.mark.parametrize(

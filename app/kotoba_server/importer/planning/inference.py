@@ -409,11 +409,13 @@ def _text_cell_hints(source: Source, sample: Sample) -> list[str]:
 def _hints(source: Source, sample: Sample, surveys: Sequence[Survey]) -> Iterator[Hint]:
     """Suggest the options that would make use of what the sample shows."""
     names = [str(one.column.name) for one in surveys if one.infers and one.found and not one.kind]
+    gain = "also finds dates, and reads yes and no as booleans"
     if sample.is_text and source.options.infer_types is None and not infers_types(source, sample):
         untyped = (one for one in plain_properties(source, sample) if one[1].kind is None)
         names = [str(column.name) for one, column in untyped if _sampled_kind(one, column)]
+        gain = "finds numbers, booleans and dates"
     if names:
-        yield Hint("; --infer-types finds numbers, booleans and dates", tuple(names))
+        yield Hint(f"; --infer-types {gain}", tuple(names))
     for survey in (one for one in surveys if one.obstacle):
         cells = [cell.strip(_UNIT_SIGNS) for cell in survey.sampled.cells[:_HINT_ROWS] if cell]
         typed = sum(bool(number_readings(cell) or date_readings(cell)) for cell in cells)

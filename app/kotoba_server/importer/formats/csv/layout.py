@@ -322,7 +322,9 @@ def _spaces(
         notes.append("removed spaces around values (--no-trim-strings)")
         return True, True
     is_usual = spaced == len(later) if quoted else 2 * spaced > len(later)
-    if spaced and (is_usual or any(name.startswith(" ") for name in names[1:])):
+    # ``later`` also splits quoted text, such as "Smith, John", whose spaces stay.
+    has_spaces = any(one.why or any(f.startswith(" ") for f in one.fields[1:]) for one in rows)
+    if spaced and has_spaces and (is_usual or any(name.startswith(" ") for name in names[1:])):
         notes.append("removed spaces after the delimiter (--no-trim-strings)")
         return True, False
     for one in (one for one in rows if len(one.fields) == len(names)):
