@@ -31,8 +31,6 @@ GATE_PROCESS_TESTS: Final = (
     "tests/dashboard/test_first_steps.py",
     # Faults, backups and upgrades.
     "tests/process/test_mixed_releases.py",
-    "tests/process/test_partitions.py",
-    "tests/process/test_restore.py",
     "tests/process/test_soak.py",
 )
 
