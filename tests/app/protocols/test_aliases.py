@@ -37,6 +37,8 @@ async def server():
 @pytest_asyncio.fixture(loop_scope="module")
 async def admin(server):
     async with connect(server, "", KEY) as driver:
+        for (user,) in await rows(driver, "SHOW USERS YIELD user"):  # its denials may bar a switch
+            await rows(driver, f"DROP USER {user}")
         await rows(driver, "CREATE OR REPLACE ALIAS app FOR DATABASE blue")
         yield driver
 
@@ -174,6 +176,13 @@ async def test_json_routes_and_limited_keys_take_an_alias(admin, http):
     assert (refusal.status_code, "green" in refusal.text) == (403, False)
 
 
+async def deny_as_advised(admin, refused):
+    with pytest.raises(ClientError, match="would escape denials") as refusal:
+        await rows(admin, refused)
+    for command in refusal.value.message.splitlines()[1:-1]:
+        await rows(admin, command)
+
+
 async def test_the_denials_of_the_target_hold_through_an_alias(server, admin, http):
     await add_user(admin, "ada", "ACCESS ON DATABASE *", "MATCH {*} ON GRAPH *")
     await rows(admin, "DENY READ {secret} ON GRAPH app TO ada")
@@ -188,9 +197,9 @@ async def test_the_denials_of_the_target_hold_through_an_alias(server, admin, ht
         assert (await http.post("/v1/databases/app/query", json=FIND)).status_code == 403
         for statement in (SWITCH, "SHOW ALIASES FOR DATABASES"):
             assert await code_of(ada, statement) == "Security.Forbidden"
-        statuses = (await admin.execute_query(SWITCH)).summary.gql_status_objects
-        assert any("lack on `green`: ada" in status.status_description for status in statuses)
-        assert await rows(ada, SECRET) == [[1]]
+        await deny_as_advised(admin, SWITCH)
+        await rows(admin, SWITCH)
+        assert await rows(ada, "MATCH (n:Own) RETURN n.name, n.secret") == [["green", None]]
 
 
 @pytest.mark.parametrize(("use", "database"), [("", "app"), ("USE app ", "neo4j")])
@@ -258,17 +267,18 @@ async def test_a_switch_names_those_whose_privileges_it_changes(admin, http, com
     for home in ("blue", "live"):
         assert await warnings_of(admin, f"ALTER USER {homed} SET HOME DATABASE {home}") == []
 
-    warnings = await warnings_of(admin, command)
+    warnings = await warnings_of(admin, command)  # the denials on HOME leave with the access
 
     def names(subject, text):
         return any(text in warning and subject in warning for warning in warnings)
 
-    assert names(homed, "Denials on the home database")
     assert names(homed, "Grants on the home database")
     assert names(named, "grants on `blue` that they lack on `green`") == (word != "drop")
     assert names(named, "denials on `green` that they lack on `blue`") == (word != "drop")
     assert names(word, "API keys") == (word != "drop")
     assert not names(safe, "")
+    for user in (homed, safe):
+        await rows(admin, f"DROP USER {user}")
     await rows(admin, "DROP ALIAS live IF EXISTS FOR DATABASE")
     assert await warnings_of(admin, "CREATE ALIAS live FOR DATABASE blue") == []
     await rows(admin, "DROP ALIAS live FOR DATABASE")
