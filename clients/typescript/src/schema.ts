@@ -1188,7 +1188,8 @@ export interface paths {
          * @description The member's replicas move to other servers. It is then removed and stops serving.
          *
          *     With `force=true` its replicas are rebuilt without it, and its name becomes free. Started with
-         *     an empty data folder and `--peers` of any member, it joins as a new member.
+         *     an empty data folder and `--peers` of any member, it joins as a new member. A cluster with users
+         *     or keys also requires its secret or a certificate.
          */
         delete: operations["remove_member"];
         options?: never;

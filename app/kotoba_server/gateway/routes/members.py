@@ -54,7 +54,8 @@ async def remove_member(
     """The member's replicas move to other servers. It is then removed and stops serving.
 
     With `force=true` its replicas are rebuilt without it, and its name becomes free. Started with
-    an empty data folder and `--peers` of any member, it joins as a new member.
+    an empty data folder and `--peers` of any member, it joins as a new member. A cluster with users
+    or keys also requires its secret or a certificate.
     """
     member = await database.remove_member(node_id, force=parameters.force)
     return to_fastapi(json_response(msgspec.to_builtins(member), status=202))

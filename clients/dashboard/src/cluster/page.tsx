@@ -94,7 +94,8 @@ function Notes({ known: { members } }: { known: Cluster }) {
         <div class="adding">
           <p>
             Start it with an empty data folder, its own address and that of any member. It joins the
-            cluster and receives its share of the partitions.
+            cluster and receives its share of the partitions. A cluster with users or keys also
+            requires its secret, as <code>--cluster-secret-file</code>, or a certificate.
           </p>
           <Command>{startCommand(`node${members.length + 1}`, "10.0.0.9:8080", members)}</Command>
         </div>
