@@ -56,12 +56,11 @@ async def test_a_user_changes_only_what_is_granted(server, user, impersonated):
     assert await stored(server) == [["Ada", 1]]
 
 
-async def test_an_editor_with_a_denial_writes_after_an_opt_in_and_only_by_cypher(server):
+async def test_an_editor_with_a_denial_writes_beside_the_hidden_key(server):
     await server.administer(HIDING, "CREATE CONSTRAINT FOR (n:Employee) REQUIRE n.salary IS UNIQUE")
     async with server.driver("ada") as driver:
         with pytest.raises(Forbidden):
-            await rows(driver, "MATCH (n) SET n.name = 'Ada'")
-        await server.administer(RENAMING)
+            await rows(driver, "MATCH (n) SET n.salary = n.salary + 1")
         await driver.execute_query("MATCH (n) SET n.name = 'Ada', n:Boss")
         with pytest.raises(ConstraintError, match="Node already exists with label `Employee`"):
             await rows(driver, "CREATE (:Employee {salary: 1})")

@@ -82,6 +82,8 @@ async def test_a_restore_answers_as_the_release_that_wrote_the_backup(
             for note in notes if as_of else ():  # these give back the rights of that moment
                 if re.search("is denied access|a later change|was removed later", note["message"]):
                     await cypher(http, shlex.split(note["command"])[2])
+            for (role,) in await cypher(http, "SHOW ROLES WHERE role STARTS WITH 'dormant-token-'"):
+                await cypher(http, f"DROP ROLE `{role}`")  # a restore adds these for single sign-on
             await cypher(http, "CALL db.awaitIndexes()")
             assert await policies_of_the_notes(http) == backup["expiry"]
             for question, expected in backup["answers"]:
