@@ -322,7 +322,7 @@ class LimitConfig:
     """For tests: with created, small Cypher scans and hops are sorted by creation, as on a fresh
     Neo4j. Patterns then bypass the column cache."""
     neo4j_behaviours: tuple[Neo4jBehaviour, ...] = _setting((), Subject.QUERIES)
-    """Only for data of 0.9.0 or earlier: the value that its servers ran with. With
+    """Only for data of an earlier release: the value that its servers ran with. With
     restricted-writes, an upgrade, a restore or a standby finds no dormant grants to deny."""
     query_rows_max: int = _setting(10_000, Subject.QUERIES)
     """Maximum rows per page, groups or requested CIDs of a JSON query."""

@@ -467,7 +467,7 @@ class Keyring(Protocol):
         ...
 
     def learn(self, secret: str, *, is_sealed: bool) -> None:
-        """Use the cluster's generated secret. If ``is_sealed``, refuse the public key for good."""
+        """Use the generated secret. If ``is_sealed``, stop accepting the public key."""
         ...
 
     def save(self) -> None:

@@ -1,7 +1,7 @@
 """Refuses to start with credentials that an earlier release has been ignoring.
 
 Up to 0.9.0, an open cluster ignored a configured admin key or first user. Adopting them at an
-upgrade would lock out its programs for good, so the operator has to choose. A start without them
+upgrade would permanently lock out its programs, so the operator has to choose. A start without them
 raises the folder's format, and a later start with them adopts them. That takes two changes of the
 settings, which no automatic restart makes.
 """

@@ -175,7 +175,7 @@ def _dev(
     neo4j_behaviours: Annotated[
         str,
         typer.Option(
-            help="For data of 0.9.0 or earlier: the value that it ran with.",
+            help="For an upgrade: the value that the data ran with.",
             envvar="KOTOBA_NEO4J_BEHAVIOURS",
         ),
     ] = "",

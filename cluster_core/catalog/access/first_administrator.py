@@ -78,7 +78,7 @@ class FirstAdministrator:
         return None
 
     async def run(self) -> None:
-        """Return once the cluster has credentials, whoever has given them."""
+        """Return once the cluster has credentials, from any source."""
         while self.trouble is not None:
             try:
                 await self._ask()
