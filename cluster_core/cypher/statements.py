@@ -152,6 +152,10 @@ class Program(Protocol):
         """True if only procedures commit its batches. It may then open an explicit transaction."""
         ...
 
+    def has_read(self, key: str) -> bool:
+        """Return True if a run may have read the property ``key`` of some element."""
+        ...
+
     async def run(
         self,
         store: Store,

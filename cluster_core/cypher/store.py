@@ -89,6 +89,14 @@ class Intent(NamedTuple):
     has_read: Callable[[str], bool] | None = None
     """Tests whether the statement has read a key from the graph by then."""
 
+    def after(self, reads: Collection[Callable[[str], bool]]) -> Intent:
+        """Return this for an assignment that also follows the ``reads`` of other statements."""
+        if not reads:
+            return self
+        return self._replace(
+            has_read=lambda key: any(test(key) for test in (self.has_read, *reads) if test)
+        )
+
 
 BLIND: Final = Intent()
 

@@ -72,6 +72,9 @@ class AdministrationProgram:
             calls=self._arguments.requirements.calls,
         )
 
+    def has_read(self, key: str) -> bool:
+        return False
+
     async def run(
         self,
         store: Store,

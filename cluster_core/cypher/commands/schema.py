@@ -43,6 +43,9 @@ class SchemaProgram:
         privileges = {"access", *inner.privileges, *[action] * (mode != "explain")}
         self.requirements = Requirements.of(privileges, inner.calls)
 
+    def has_read(self, key: str) -> bool:
+        return False
+
     async def run(
         self,
         store: Store,

@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from json import dumps
 from typing import Protocol
@@ -42,6 +42,8 @@ class FunctionContext:
     integer_ids: bool = False
     """``id()`` returns an integer instead of the CID. Plans are shared by both modes."""
     database: str = DATABASE
+    key_reads: set[Callable[[str], bool]] = field(default_factory=set)
+    """Each tests for a read of a property by a caller, or by an inner statement that has run."""
 
 
 class Meter(Protocol):

@@ -540,7 +540,7 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         pairs = zip(call.arguments, procedure.takes.values(), strict=False)
         is_stable = all(starmap(builder.statement.dependencies.is_stable, pairs))
         stage = partial(stage, has_stable_arguments=is_stable)
-    if procedure.writes and not procedure.in_transactions:
+    if procedure.writes:
         stage = partial(stage, intent=builder.statement.key_reads.after(call.arguments))
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
     filters_last = is_declared_eager(call) and not call.optional

@@ -6,7 +6,7 @@ share its variants. A copy has only its own literals, size and notifications.
 
 from collections.abc import Collection, Mapping
 from copy import copy
-from functools import partial
+from functools import cached_property, partial
 from typing import Final, Self
 
 from msgspec import Struct
@@ -19,6 +19,8 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.dynamic_order import DynamicOrder
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.logical.assumptions import Assumptions
+from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.logical.key_reads import KeyReads
 from cluster_core.cypher.logical.node_usage import node_usage
 from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.parser.literals import Literals, Sites
@@ -121,6 +123,14 @@ class PreparedQuery:
     @property
     def is_current(self) -> bool:
         return all(PROCEDURES.get(called.name) is called for called in self.general.info.procedures)
+
+    def has_read(self, key: str) -> bool:
+        return self._key_reads.has_read(key)
+
+    @cached_property
+    def _key_reads(self) -> KeyReads:
+        bound, info = self.general.query, self.general.info
+        return KeyReads(bound, Dependencies(bound, info))
 
     def copy_for(self, literals: Literals) -> Self:
         """Return the program of a text that has the key of this template."""

@@ -93,8 +93,12 @@ class ProcedureInvocation:
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
         self.view, self.meter = None if isinstance(run.view, OverlayView) else run.view, run
-        self.yielded, self.intent = yielded, intent
+        self.yielded, self._intent = yielded, intent
         self.kept_bytes = 0
+
+    @property
+    def intent(self) -> Intent:
+        return self._intent.after(self.functions.key_reads)
 
     @property
     def searched(self) -> Traffic:
@@ -123,7 +127,7 @@ class ProcedureInvocation:
         await self._run.load(values)
 
     def on(self, store: Store) -> ProcedureInvocation:
-        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded, self.intent)
+        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded, self._intent)
         invocation.store = store
         return invocation
 
@@ -159,7 +163,14 @@ class ProcedureInvocation:
         governor = run.governor.nested(held)  # a batch is a transaction with a limit of its own
         if (usage := store.usage) is not None:
             usage.note_inner(program.fingerprint)
-        return await program.run(store, parameters, functions, governor, stream=stream)
+        reads = functions.key_reads
+        if self._intent.has_read:
+            reads.add(self._intent.has_read)
+        reads.discard(program.has_read)  # its own reads count only before an assignment
+        table = await program.run(store, parameters, functions, governor, stream=stream)
+        if table.columns:
+            reads.add(program.has_read)
+        return table
 
     async def rows_of(self, text: str) -> list[list[Datum]]:
         store = self._run.initial_store
@@ -331,10 +342,13 @@ class CallInTransactions(BlockingStage):
     procedure: Procedure
     arguments: list[Evaluator]
     yields: list[tuple[int, int]]
+    intent: Intent = BLIND
 
     async def finish(self) -> Batches:
         run = self.run
-        call = ProcedureCall(self.procedure, self.arguments, self.yields, run=run, seed=self.seed)
+        call = ProcedureCall(
+            self.procedure, self.arguments, self.yields, intent=self.intent, run=run, seed=self.seed
+        )
         results: Rows = []
         for given in self.rows:
             (row,) = await adopted(run, [given])

@@ -322,7 +322,8 @@ async def _set(
         properties = order.properties(run, row, subject, given, replaces=replaces)
         maps = subject.current_properties(), given, properties
         order.count_write(run, row, subject, maps, replaces=replaces)
-    if run.store.set_properties(subject, properties, replace=replaces, intent=first.intent):
+    intent = first.intent.after(run.function_context.key_reads)
+    if run.store.set_properties(subject, properties, replace=replaces, intent=intent):
         run.work += size_of(subject) // 128
 
 

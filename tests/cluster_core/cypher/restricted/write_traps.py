@@ -194,6 +194,17 @@ async def nothing_is_computed_from_a_hidden_key(office):
         "MATCH (b {name: a.name}) SET a.salary = coalesce(b.salary, 0) + 1",
         "WHERE NOT 'salary' IN keys(a) SET a.salary = 0",
         "SET a.salary = coalesce(apoc.any.property(a, 'salary'), 0) + 1",
+        "SET a.salary = apoc.map.get(a, 'salary', 0) + 1",
+        "SET a.salary = coalesce(apoc.convert.toMap(a).salary, 0) + 1",
+        "SET a.salary = coalesce(apoc.convert.fromJsonMap(apoc.convert.toJson(a)).salary, 0)",
+        """CALL apoc.cypher.doIt('SET a.salary = old + 1', {a: a, old: coalesce(a.salary, 0)})
+        YIELD value RETURN 1""",
+        "CALL apoc.do.when(a.salary IS NULL, 'SET a.salary = 0', '', {a: a}) YIELD value RETURN 1",
+        """CALL apoc.cypher.run('RETURN coalesce(a.salary, 0) AS old', {a: a}) YIELD value
+        SET a.salary = value.old + 1""",
+        "SET a.salary = apoc.cypher.runFirstColumnSingle('RETURN coalesce(a.salary, 0)', {a: a})",
+        """WITH a, apoc.cypher.runFirstColumnSingle('RETURN coalesce(a.salary, 0)', {a: a}) AS old
+        CALL apoc.create.setProperty(a, 'salary', old) YIELD node RETURN 1""",
         "SET a.pin = a.pin + 1",  # the refusal does not tell that it has none
     ):
         refusal = await office.refused(Forbidden, f"{ADA} {change}")
@@ -207,10 +218,36 @@ async def nothing_is_computed_from_a_hidden_key(office):
         CALL apoc.create.setProperty(a, 'salary', row.salary) YIELD node RETURN node.salary"""
     )
     await office.clerk(
+        f"{ADA} WHERE apoc.node.degree(a) > 0 SET a.salary = size(labels(a) + elementId(a))",
+        f"""{ADA} UNWIND [1, 2] AS row
+        CALL apoc.cypher.doIt('SET a.salary = 4 RETURN a, a.name', {{a: a}}) YIELD value
+        WITH value.a AS b SET b.salary = 5""",
+    )
+    await office.clerk(
         f"{ADA} {BOB} SET a.salary = 3 SET b.salary = b.salary + 1 RETURN a.salary",
         f"{ADA} CALL apoc.create.removeProperties(a, ['pin']) YIELD node RETURN 1",
     )
     assert await office.admin(f"{ADA} RETURN a.salary") == [[3]]
+
+
+@trap(MODES[:1])
+async def no_batch_computes_from_a_hidden_key(office):
+    async def errors_of(query, action, before="WITH 0 AS old"):
+        call = f'apoc.periodic.iterate("{ADA} {query}", "{action}", {{params: {{old: old}}}})'
+        result = await office.clerk(
+            f"{before} CALL {call} YIELD errorMessages RETURN errorMessages"
+        )
+        return str(result.rows[0][0])
+
+    for arguments in (
+        ("WHERE a.salary IS NULL RETURN a", "SET a.salary = 0"),
+        ("RETURN a, coalesce(a.salary, 0) AS was", "SET a.salary = was + 1"),
+        ("RETURN a", "SET a.salary = $old", f"{ADA} WITH coalesce(a.salary, 0) AS old"),
+    ):
+        assert "would erase it" in await errors_of(*arguments)
+    assert await office.admin(f"{ADA} RETURN a.salary") == [[7001]]
+    assert await errors_of("RETURN a", "SET a.salary = 1") == "{}"
+    assert await office.admin(f"{ADA} RETURN a.salary") == [[1]]
 
 
 @trap()
