@@ -1,6 +1,5 @@
 """Tests late credentials and joins on servers that have no configured cluster secret."""
 
-import time
 from contextlib import closing
 
 import httpx
@@ -9,6 +8,7 @@ import pytest
 from kotoba_server.daemon.dev_cluster import HOST, ClusterFailed, LocalCluster, free_ports
 from tests.previous_release import PREVIOUS_CLUSTER_VERSION, start_from
 from tests.process.test_mixed_releases import previous_release as previous_release  # noqa: PLC0414
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(500)]
 
@@ -26,13 +26,6 @@ def local_cluster(count, folder, secret=""):
 
 def with_password(command):
     return ["env", f"KOTOBA_AUTH={'/'.join(AUTH)}", *command]
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 def get(node, path, auth=AUTH):
@@ -60,7 +53,7 @@ def refusal_of(cluster, node, member, expected=NEEDS_SECRET):
     node.command += [f"--peers={member.address}"] if member else []
     node.log.write_text("")
     cluster.start(node.node_id)
-    until(lambda: expected in node.log.read_text())
+    eventually(lambda: expected in node.log.read_text(), PATIENCE_S)
     cluster.stop(node.node_id)
     assert not (node.data_dir / "cluster-secret").exists()
     return node.log.read_text()
@@ -97,7 +90,7 @@ def test_a_cluster_founded_with_a_password_admits_only_holders_of_its_secret(tmp
         option = f"--cluster-secret-file={first.data_dir / 'cluster-secret'}"
         restart(cluster, "node4", [*plain, option])
         assert "node4" in names_at(stranger)
-        until((stranger.data_dir / "cluster-secret").exists)
+        eventually((stranger.data_dir / "cluster-secret").exists, PATIENCE_S)
 
         cluster.stop()
         stranger.command, moved = plain, (first, second, stranger)
@@ -120,7 +113,7 @@ def test_one_password_closes_an_open_cluster_while_a_member_is_down(tmp_path):
         cluster.stop("node3")
         restart(cluster, "node1", with_password(first.command))
         assert get(first, "members", None).status_code == 401
-        until(lambda: get(second, "members", None).status_code == 401)
+        eventually(lambda: get(second, "members", None).status_code == 401, PATIENCE_S)
         assert is_sealed(cluster, second)
         restart(cluster, "node3", third.command)
         assert names_at(third) == ["node1", "node2", "node3"]
@@ -149,7 +142,7 @@ def test_a_password_that_the_previous_release_ignored_stops_the_start(previous_r
         assert get(node, "members", None).status_code == 200
 
         restart(cluster, "node1", current)
-        until(lambda: is_upgraded(node))
+        eventually(lambda: is_upgraded(node), PATIENCE_S)
         restart(cluster, "node1", with_password(current))
         assert get(node, "members", None).status_code == 401
         assert names_at(node) == ["node1"]
@@ -171,7 +164,7 @@ def test_a_secured_cluster_gets_a_secret_in_a_rolling_upgrade(previous_release, 
         restart(cluster, "node2", with_password(previous["node2"]))
         for name in ("node2", "node3"):
             restart(cluster, name, with_password(current[name]))
-        until(lambda: is_upgraded(first))
+        eventually(lambda: is_upgraded(first), PATIENCE_S)
         assert is_sealed(cluster, first)
         restart(cluster, "node2", current["node2"])
         assert names_at(first) == ["node1", "node2", "node3"]
