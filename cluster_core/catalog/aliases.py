@@ -156,9 +156,13 @@ class Aliases:
 
     def _require_same_denials(self, name: str, alias: Alias | None) -> None:
         accounts = self._credentials.principals(may_be_old=True).credentials.accounts
-        targets = self.target_of(name), name if alias is None else alias.target
+        require = partial(require_same_denials, accounts, name, has_tokens=self._has_tokens())
         try:
-            require_same_denials(accounts, name, *targets, has_tokens=self._has_tokens())
+            require(
+                self.target_of(name), name if alias is None else alias.target, was_dropped=False
+            )
+            if alias is not None and (last := self._credentials.last_target_of(name)):
+                require(last, alias.target, was_dropped=True)
         except InvalidRequest:
             if alias is not None:  # a wrong name or target is the better explanation
                 self._validate_in(self._meta.mode(), alias)

@@ -14,7 +14,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.access.credential_table import CredentialTable, Swap, Table
+from cluster_core.catalog.access.credential_table import CredentialTable, Swap
+from cluster_core.catalog.access.stored_credentials import Table
 from cluster_core.catalog.database_drops import DatabaseDrops
 from cluster_core.catalog.database_table import (
     Counters,

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.access.credential_table import CredentialTable, Swap, Table
+from cluster_core.catalog.access.credential_table import CredentialTable, Swap
 from cluster_core.catalog.aliases import Aliases
 from cluster_core.catalog.credentials import Accounts, Credentials
 from cluster_core.catalog.database_batches import DatabaseBatch, DatabaseBatches
@@ -52,8 +52,7 @@ class _StagedCredentials(CredentialTable):
             return False
         after = self._swapped(table, swap, await self.alias_validator())
         self._require_own(table.accounts, after.accounts)
-        inert = table.inert_users if swap.inert_users is None else swap.inert_users
-        self._table = Table(table.version, after.keys, after.accounts, inert)
+        self._table = replace(table.followed_by(after, swap.inert_users), version=table.version)
         self._principals = self.resolved(after)
         return True
 

@@ -8,8 +8,8 @@ settings, which no automatic restart makes.
 
 from pathlib import Path
 
-from cluster_core.catalog.access.credential_table import stored_credentials
 from cluster_core.catalog.access.first_administrator import initial_credentials
+from cluster_core.catalog.access.stored_credentials import table_in
 from cluster_core.catalog.servers.identity import Identity
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.versioning.data_format import (
@@ -58,4 +58,5 @@ def _is_open(folder: Path) -> bool:
     if cluster is None or not initial_credentials(cluster).is_open:
         return False
     with volume.peek() as get:
-        return stored_credentials(get).is_open
+        table = table_in(get)
+    return table is None or table.credentials.is_open

@@ -3,6 +3,8 @@
 Privileges belong to an alias's target. So after a switch, the alias's clients are no longer bound
 by the denials on the old target. Denials ``ON HOME`` follow the alias instead, and leave that
 target. Copying them would give ``ALTER ALIAS`` power over privileges, so such a switch is refused.
+
+Dropping an alias and creating it again is a switch too.
 """
 
 from collections import defaultdict
@@ -33,11 +35,12 @@ _SHOWN_MAX: Final = 100
 
 
 def require_same_denials(
-    accounts: Accounts, name: str, before: str, after: str, *, has_tokens: bool
+    accounts: Accounts, name: str, before: str, after: str, *, has_tokens: bool, was_dropped: bool
 ) -> None:
     """Raise InvalidRequest if somebody gains by ``name`` standing for ``after``, not ``before``.
 
     A name that is no alias stands for itself. With ``has_tokens``, every role may have members.
+    If the alias ``was_dropped`` in between, the denials ``ON HOME`` have left ``before`` already.
     """
     scopes = {denial.rule.database for denial in denials_in(accounts)}
     if before == after or scopes.isdisjoint((before, HOME_DATABASE)):
@@ -52,11 +55,11 @@ def require_same_denials(
     def rules_in(database: str, role: str, home: str) -> set[ActionRule]:
         return _rules_in(database, known[role], home)
 
-    missing = set[Denial]()
+    missing, reached = set[Denial](), {after} if was_dropped else {before, after} - {name}
     for held, home in holders:
         roles = known.keys() & {*held, PUBLIC}
         homes = (before, after) if home == name else (targets.get(home, home),) * 2
-        for database in () if ADMIN in held else {before, after} - {name}:
+        for database in () if ADMIN in held else reached:
             rules = set[ActionRule]().union(*(rules_in(database, it, homes[1]) for it in roles))
             left_behind = {
                 Denial(role, rule).on(database)
@@ -68,8 +71,9 @@ def require_same_denials(
     if missing:
         commands = _commands(missing)
         lines = "".join(f"  {command};\n" for command in commands[:_SHOWN_MAX])
+        place = f"`{before}`, the last target of this alias" if was_dropped else f"`{before}`"
         raise InvalidRequest(
-            f"Users would escape denials that they have on `{before}`. Revoke those, or first "
+            f"Users would escape denials that they have on {place}. Revoke those, or first "
             f"run:\n{lines}Then repeat the command"
         )
 

@@ -12,7 +12,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog.access.credential_table import CredentialTable, Table
+from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.stored_credentials import Table
 from cluster_core.catalog.credentials import (
     DATABASE_PATTERN,
     KEYS_MAX,

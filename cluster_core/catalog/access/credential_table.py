@@ -1,11 +1,13 @@
 """Credential table: the API keys, users, roles and aliases that the meta group replicates.
 
-The table is one value, so a change is atomic across keys and users. The leader validates each
-change against the newest table, including changes in flight. Every server reads its own replica,
-which receives a change within a heartbeat, and checks that replica's staleness bound twice a second
-(``coordinator/read/staleness.py``). If the bound is high or unknown, it asks the leader for a newer
-table, or all peers if the leader is unreachable. A server that has not confirmed its table within
-``trusted_ms`` cannot know what was revoked, and refuses requests.
+The table is one value (``stored_credentials.py``), so a change is atomic across keys and users. The
+leader validates each change against the newest table, including changes in flight.
+
+Every server reads its own replica, which receives a change within a heartbeat, and checks that
+replica's staleness bound twice a second (``coordinator/read/staleness.py``). If the bound is high
+or unknown, it asks the leader for a newer table, or all peers if that is unreachable. A server
+that has not confirmed its table within ``trusted_ms`` cannot know what was revoked, and refuses
+requests.
 
 Two invariants hold from the first key or user on:
 
@@ -32,7 +34,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cluster_core.catalog import journal
 from cluster_core.catalog.access.borrowing import require_borrowed_unchanged
 from cluster_core.catalog.access.denials import (
     Denial,
@@ -44,44 +45,36 @@ from cluster_core.catalog.access.denials import (
 )
 from cluster_core.catalog.access.dormant_grants import marked, needs_conversion, with_generated
 from cluster_core.catalog.access.principals import Principals
-from cluster_core.catalog.credentials import NO_ACCOUNTS, Accounts, Alias, ApiKey, Credentials, User
+from cluster_core.catalog.access.stored_credentials import (
+    STATE_NAME,
+    Table,
+    decode_table,
+    keeps_invariants,
+    require_allowed,
+    require_room,
+    table_in,
+    write_table,
+)
+from cluster_core.catalog.credentials import Accounts, Alias, ApiKey, Credentials, User
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import KeyConfig
 from cluster_core.common.scheduling.deadlines import within
-from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.common.types import NodeId
 from cluster_core.common.versioning.versions import V0_10_GRANTS_COUNT
 from cluster_core.errors import (
-    InvalidRequest,
     KotobaError,
     ReadOnly,
     StorageFull,
-    TooLarge,
     Unavailable,
 )
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import confirm
-from cluster_core.storage import keys
 
-__all__ = [
-    "ACCOUNTS_BYTES_MAX",
-    "ASK_TIMEOUT_S",
-    "REMOVALS_MAX",
-    "CredentialTable",
-    "Swap",
-    "Table",
-    "size_of",
-    "stored_credentials",
-]
+__all__ = ["ASK_TIMEOUT_S", "CredentialTable", "Swap"]
 
 log = logging.getLogger("kotoba.keys")
 
-
-ACCOUNTS_BYTES_MAX: Final = 512 << 10
-"""Bounds the privileges and memberships, of 20 to 50 bytes each, which have no other limit."""
-
-REMOVALS_MAX: Final = 1_000
-"""The table remembers so many removed entries, for a standby that has copies of its own."""
 
 ASK_EVERY_S: Final = 0.5
 ASK_TIMEOUT_S: Final = 2.0
@@ -91,21 +84,6 @@ NEW_MS: Final = 2_000
 
 OPEN_AFTER_S: Final = 5.0
 """The longest that a starting server without credentials waits to learn whether any exist."""
-
-_TABLE: Final = b"api-keys"
-
-
-class Table(msgspec.Struct, array_like=True, frozen=True):
-    version: int
-    keys: tuple[ApiKey, ...]
-    accounts: Accounts = NO_ACCOUNTS
-    inert_users: tuple[User, ...] = ()
-    removed: tuple[str, ...] = ()
-    """The labels of the entries that were removed last, oldest first."""
-
-    @property
-    def credentials(self) -> Credentials:
-        return Credentials(self.keys, self.accounts)
 
 
 class Swap(msgspec.Struct, array_like=True, frozen=True):
@@ -120,9 +98,6 @@ class Swap(msgspec.Struct, array_like=True, frozen=True):
 class _Outdated(KotobaError):
     """The table has changed since the proposer of a swap read it."""
 
-
-_encode: Final = msgspec.msgpack.Encoder().encode
-_decode_table: Final = msgspec.msgpack.Decoder(Table).decode
 
 _NEWEST: Final = Method("keys.table", Codec.unsigned(8), Codec.optional(Table))
 _KNOWN: Final = Method("keys.known", Codec.unsigned(8), Codec.optional(Table))
@@ -232,6 +207,10 @@ class CredentialTable:
         self._refresh()
         return self._alias_epoch
 
+    def last_target_of(self, name: str) -> str | None:
+        """Return the target that a dropped alias had, by the local copy."""
+        return dict(self._table.dropped_aliases).get(name)
+
     def _is_current(self) -> bool:
         now = asyncio.get_running_loop().time()
         if self._current_at is not None and now - self._current_at <= self._trusted_s:
@@ -246,10 +225,10 @@ class CredentialTable:
         replica = self._meta.replica
         if replica is not None and replica.applied != self._applied:
             self._applied = replica.applied
-            value = replica.state(_TABLE)
+            value = replica.state(STATE_NAME)
             if value is not None and value != self._stored:
                 self._stored = value
-                self.learn(_decode_table(value))
+                self.learn(decode_table(value))
 
     def learn(self, table: Table | None) -> None:
         """Adopt a committed table if it is newer. A response has None for an unchanged one."""
@@ -397,10 +376,10 @@ class CredentialTable:
             for alias in sorted({*swap.accounts.aliases} - {*table.accounts.aliases}):
                 validate(alias)
         after = Credentials(table.keys, swap.accounts)
-        _require_allowed(self.converted(table.credentials), after)
+        require_allowed(self.converted(table.credentials), after)
         if swap.inert_users:
             before = replace(table.accounts, users=table.inert_users)
-            _require_room(before, replace(swap.accounts, users=swap.inert_users))
+            require_room(before, replace(swap.accounts, users=swap.inert_users))
         return after
 
     def _require_own(self, before: Accounts, after: Accounts) -> None:
@@ -443,7 +422,7 @@ class CredentialTable:
         if (swap.accounts, swap.inert_users) == (before.accounts, before.inert_users):
             return before
         after = Credentials(before.keys, swap.accounts)
-        return _write(draft, evaluation, before, after, swap.inert_users)
+        return write_table(draft, evaluation, before, after, swap.inert_users)
 
     async def commit[T](
         self,
@@ -462,7 +441,7 @@ class CredentialTable:
             await confirm(replica)
             raise
         draft = self._meta.draft(replica)
-        table = _write(draft, evaluation, before, after, inert_users)
+        table = write_table(draft, evaluation, before, after, inert_users)
         await self._meta.propose(replica, draft)
         return result, table
 
@@ -494,7 +473,7 @@ class CredentialTable:
         barred = denials_for_past(accounts, sources) if is_past else []
         after = Credentials(after.keys, united(accounts, barred))
         if after.entries() != before.credentials.entries():
-            _write(draft, evaluation, before, after)
+            write_table(draft, evaluation, before, after)
         return barred
 
     def proposed(self, evaluation: Evaluation) -> Credentials:
@@ -506,8 +485,8 @@ class CredentialTable:
         before = self._newest(evaluation)
         if after.entries() == before.credentials.entries():
             return True
-        if is_allowed := _keeps_invariants(before.credentials, after):
-            _write(draft, evaluation, before, after)
+        if is_allowed := keeps_invariants(before.credentials, after):
+            write_table(draft, evaluation, before, after)
         return is_allowed
 
     def revoke_database(self, draft: Draft, evaluation: Evaluation, name: str) -> None:
@@ -515,22 +494,10 @@ class CredentialTable:
         before = self._newest(evaluation)
         accounts = before.accounts.without_database(name)
         if accounts != before.accounts:
-            _write(draft, evaluation, before, Credentials(before.keys, accounts), dropped=name)
+            write_table(draft, evaluation, before, Credentials(before.keys, accounts), dropped=name)
 
     def _newest(self, evaluation: Evaluation) -> Table:
-        value = evaluation.plain(keys.state(META_GROUP, _TABLE))
-        return self._founded if value is None else _decode_table(value)
-
-
-def stored_credentials(get: Callable[[bytes], bytes | None]) -> Credentials:
-    """Return the credentials in a store's data; none if those of the founding are unchanged."""
-    value = get(keys.state(META_GROUP, _TABLE))
-    return Credentials() if value is None else _decode_table(value).credentials
-
-
-def size_of(accounts: Accounts) -> int:
-    """Return the stored size in bytes."""
-    return len(_encode(accounts))
+        return table_in(evaluation.plain) or self._founded
 
 
 def _may_switch_aliases(before: Table, after: Table) -> bool:
@@ -538,53 +505,5 @@ def _may_switch_aliases(before: Table, after: Table) -> bool:
     return after.version > before.version + 1 or before.accounts.aliases != after.accounts.aliases
 
 
-def _keeps_invariants(before: Credentials, after: Credentials) -> bool:
-    return after.has_administrator or (before.is_open and after.is_open)
-
-
-def _require_allowed(before: Credentials, after: Credentials) -> None:
-    if not _keeps_invariants(before, after):
-        raise InvalidRequest(
-            "This would leave the cluster without an administrator. First give another active "
-            "user the role admin, or create an admin key that does not expire"
-        )
-    _require_room(before.accounts, after.accounts)
-
-
-def _require_room(before: Accounts, after: Accounts) -> None:
-    size = size_of(after)
-    if size > ACCOUNTS_BYTES_MAX and size > size_of(before):
-        raise TooLarge(
-            f"Users, roles and grants may take at most {ACCOUNTS_BYTES_MAX} bytes; drop some",
-            limit=ACCOUNTS_BYTES_MAX,
-        )
-
-
-def _write(
-    draft: Draft,
-    evaluation: Evaluation,
-    before: Table,
-    after: Credentials,
-    inert_users: tuple[User, ...] | None = None,
-    *,
-    dropped: str = "",
-) -> Table:
-    inert = before.inert_users if inert_users is None else inert_users
-    inert = inert if after.is_open else ()
-    table = Table(before.version + 1, after.keys, after.accounts, inert, _removed(before, after))
-    draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
-    labels = set(before.credentials.labels())
-    added = tuple(label for label in after.labels() if label not in labels)
-    replaced = before.credentials.without(after)
-    change = journal.CredentialsChanged(draft.timestamp, replaced, added, dropped)
-    journal.record(draft, evaluation, change, b"credentials/" + table.version.to_bytes(8, "big"))
-    return table
-
-
 def _unless_known(table: Table, version: int) -> Table | None:
     return None if table.version == version else table
-
-
-def _removed(before: Table, after: Credentials) -> tuple[str, ...]:
-    present, known = {*after.labels()}, (*before.removed, *before.credentials.labels())
-    return tuple(label for label in known if label not in present)[-REMOVALS_MAX:]

@@ -13,8 +13,9 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.api_keys import initial_keys
-from cluster_core.catalog.access.credential_table import ASK_TIMEOUT_S, CredentialTable, Table
+from cluster_core.catalog.access.credential_table import ASK_TIMEOUT_S, CredentialTable
 from cluster_core.catalog.access.password_hasher import PasswordHasher
+from cluster_core.catalog.access.stored_credentials import Table
 from cluster_core.catalog.access.users import initial_accounts
 from cluster_core.catalog.credentials import Credentials
 from cluster_core.catalog.meta_group import MetaGroup

@@ -6,12 +6,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from cluster_core.catalog.access.credential_table import (
-    ACCOUNTS_BYTES_MAX,
-    ASK_TIMEOUT_S,
-    CredentialTable,
-    size_of,
-)
+from cluster_core.catalog.access.credential_table import ASK_TIMEOUT_S, CredentialTable
 from cluster_core.catalog.access.denials import (
     Denial,
     denials_for_copy,
@@ -22,6 +17,7 @@ from cluster_core.catalog.access.denials import (
     missing_in,
     united,
 )
+from cluster_core.catalog.access.stored_credentials import ACCOUNTS_BYTES_MAX, size_of
 from cluster_core.catalog.credentials import Accounts, Alias, Credentials
 from cluster_core.catalog.database_table import DEFAULT_NAME
 from cluster_core.catalog.schema.indexes import path_of, require_room_for

@@ -14,7 +14,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from cluster_core.catalog.access.credential_table import ACCOUNTS_BYTES_MAX, REMOVALS_MAX, size_of
+from cluster_core.catalog.access.stored_credentials import ACCOUNTS_BYTES_MAX, REMOVALS_MAX, size_of
 from cluster_core.catalog.credentials import (
     KEYS_MAX,
     NO_ACCOUNTS,

@@ -12,6 +12,7 @@ from tests.cluster_core.cypher.commands import test_read_rules
 from tests.cluster_core.cypher.commands.test_read_rules import run
 
 SWITCH = "ALTER ALIAS live SET DATABASE TARGET green"
+CREATE = "CREATE ALIAS live FOR DATABASE green"
 HOME = "ALTER USER ada SET HOME DATABASE live"
 
 with_users = test_read_rules.node
@@ -71,6 +72,31 @@ async def test_the_named_denial_lets_the_change_pass(node, rules, command, neede
 )
 async def test_a_switch_by_which_nobody_gains_passes(node, commands):
     await run(node, "DENY READ {a} ON GRAPH live NODES A TO own", *commands, SWITCH)
+    assert node.node.aliases.target_of("live") == "green"
+
+
+@pytest.mark.parametrize(
+    "drop", ["DROP ALIAS live FOR DATABASE", "DROP DATABASE blue CASCADE ALIASES"]
+)
+async def test_creating_a_dropped_alias_again_is_a_switch(node, drop):
+    await run(node, "DENY WRITE ON GRAPH live TO own", drop, "CREATE ROLE unrelated")
+    commands = await missing(node, CREATE)
+    assert commands == ["DENY WRITE ON GRAPH `green` TO `own`"]
+    await run(node, "CREATE ALIAS other FOR DATABASE green", *commands, CREATE)
+
+
+async def test_a_transaction_that_drops_and_creates_an_alias_is_refused_too(node):
+    await run(node, "DENY WRITE ON GRAPH live TO own")
+    transaction = node.begin_cypher()
+    await transaction.run("DROP ALIAS live FOR DATABASE")
+    with pytest.raises(CypherError, match="`blue`, the last target of this alias"):
+        await transaction.run(CREATE)
+    assert node.node.aliases.target_of("live") == "blue"
+
+
+async def test_a_dropped_target_needs_no_denial_of_the_home(node):
+    await run(node, HOME, "DENY WRITE ON HOME GRAPH TO own", "DROP DATABASE blue CASCADE ALIASES")
+    await run(node, CREATE)
     assert node.node.aliases.target_of("live") == "green"
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Literal
 
-from cluster_core.catalog.access import credential_table
+from cluster_core.catalog.access.stored_credentials import STATE_NAME, decode_table
 from cluster_core.catalog.database_table import decode_row
 from cluster_core.common.types import META_GROUP
 from cluster_core.graph.indexes.definitions import IndexState, name_of
@@ -38,8 +38,8 @@ def _entries(view: ReplicaView) -> set[str]:
     """Name each index, account and database of a meta replica. A database's name has its size."""
     indexes = read_definitions(view.engine, META_GROUP)
     found = {name_of(it) for it in indexes if it.state < IndexState.DROPPING and not it.builder}
-    if table := view.replica.state(credential_table._TABLE):
-        found.update(credential_table._decode_table(table).credentials.labels())
+    if table := view.replica.state(STATE_NAME):
+        found.update(decode_table(table).credentials.labels())
     for _, value in view.replica.scan_prefix(keys.DATABASE_ROWS):
         row = decode_row(value)
         if count := row.info.partitions.count if row.info.is_live else row.successor:
