@@ -148,6 +148,10 @@ SUBJECTS: Final = {
             "benchmarks.operations.safeguards",
             "What do constraints, locks and an upgrade cost at ten times the size?",
         ),
+        Benchmark(
+            "benchmarks.operations.many_users",
+            "What do an alias's switch and a restore cost with 1,000 users?",
+        ),
     ),
     "Scalability": (
         Benchmark(

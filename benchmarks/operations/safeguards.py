@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import typer
 from neo4j import Driver, GraphDatabase, Query
 
-from benchmarks.harness.command import say
+from benchmarks.harness.command import print_columns, say
 from benchmarks.harness.usage import cpu_s
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_run
 
@@ -99,6 +99,4 @@ def main(
         for name, bin_folder in installations.items():
             say(f"{name}, with {count:,} nodes")
             columns[f"{count:,} nodes, {name}"] = dict(measure(bin_folder, count))
-    print(f"| CPU, s | {' | '.join(columns)} |\n| --- |{' ---: |' * len(columns)}")
-    for step in next(iter(columns.values())):
-        print(f"| {step} | {' | '.join(f'{column[step]:.2f}' for column in columns.values())} |")
+    print_columns("CPU, s", columns)
