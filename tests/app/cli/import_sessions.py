@@ -44,7 +44,7 @@ def write(**files):
         Path(f"{name}.csv").write_bytes(text.encode())
 
 
-def interrupted(s, options, monkeypatch, after):
+def interrupted(load, options, monkeypatch, after):
     """Run until the cluster has acknowledged a chunk that the state file does not record."""
     finish, left = Chunks.finish, iter(range(after))
 
@@ -55,4 +55,4 @@ def interrupted(s, options, monkeypatch, after):
 
     with monkeypatch.context() as patch:
         patch.setattr(Chunks, "finish", failing)
-        return s.load(options)
+        return load(options)

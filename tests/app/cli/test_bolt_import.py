@@ -4,7 +4,6 @@ import errno
 import json
 import shlex
 import shutil
-import sqlite3
 from contextlib import closing, nullcontext
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
@@ -21,8 +20,8 @@ from kotoba_server.connection.database import use_database
 from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 from kotoba_server.importer.bolt_source import counts, snapshot
 from kotoba_server.importer.bolt_source.connection import Connection
-from kotoba_server.importer.ledger.chunks import Chunks
 from pytest_kotoba import Servers
+from tests.app.cli.import_sessions import interrupted
 from tests.documents import COMMAND_S, ROOT, Shell, typed_in
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -119,17 +118,7 @@ def definitions(database):
 
 
 def interrupt(copy, monkeypatch, options, *, after):
-    """Run until the target has acknowledged a chunk that the state file does not record."""
-    finish, left = Chunks.finish, iter(range(after))
-
-    def failing(*arguments):
-        if next(left, None) is None:
-            raise sqlite3.OperationalError("disk I/O error")
-        finish(*arguments)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(Chunks, "finish", failing)
-        code, said = copy(options)
+    code, said = interrupted(copy, options, monkeypatch, after)
     assert (code, "run the same command to resume" in said) == (1, True), said
 
 

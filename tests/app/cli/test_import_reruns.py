@@ -92,7 +92,7 @@ def test_plain_ids_may_restart_in_one_state_despite_interruptions(s, monkeypatch
     write(**{name: PEOPLE.replace(":ID", "")})
     options = f"--nodes Person={name}.csv --edges KNOWS=knows.csv --state s --chunk 1"
     for _ in range(2):
-        assert interrupted(s, f"{options} --connections 1", monkeypatch, after=1) == 1
+        assert interrupted(s.load, f"{options} --connections 1", monkeypatch, after=1) == 1
     assert (s.load(options), s.counts()) == (0, (6, 2))
     assert s.rows("MATCH (a)-->(b) RETURN a.name, b.name") == [("Ada", "Ben"), ("Ben", "Cy")]
 
@@ -152,7 +152,7 @@ def test_a_failed_edge_that_was_corrected_is_not_retried(s, others):
 )
 def test_a_state_that_cannot_be_resumed_is_refused_with_a_way_on(s, monkeypatch, change):
     files = FILES.replace("Person", "Member")  # The unique index of the update outlives the test.
-    assert interrupted(s, f"{files} --chunk 1 --connections 1", monkeypatch, after=1) == 1
+    assert interrupted(s.load, f"{files} --chunk 1 --connections 1", monkeypatch, after=1) == 1
     before = s.counts()
     with closing(sqlite3.connect(STATE, autocommit=True)) as state:
         state.execute(change)
@@ -207,12 +207,12 @@ def test_a_partial_deletion_stops_the_import(s, monkeypatch, witnesses):
 def test_an_interrupted_second_copy_is_resumed(s, monkeypatch):
     assert s.load(FILES) == 0
     options = f"{FILES} --again --chunk 1 --connections 1"
-    assert interrupted(s, options, monkeypatch, after=1) == 1
+    assert interrupted(s.load, options, monkeypatch, after=1) == 1
     assert (s.load(options), s.counts()) == (0, (6, 4))
 
 
 def test_a_deletion_during_an_interruption_is_reported(s, monkeypatch):
-    assert interrupted(s, FILES, monkeypatch, after=0) == 1
+    assert interrupted(s.load, FILES, monkeypatch, after=0) == 1
     s.db.cypher("MATCH (n) DETACH DELETE n")
     assert s.load(FILES) == 1
     assert "have been deleted" in s.said
@@ -221,7 +221,7 @@ def test_a_deletion_during_an_interruption_is_reported(s, monkeypatch):
 
 def test_an_update_restarts_after_a_deletion_and_checks_the_type_of_its_key(s, monkeypatch):
     options = "--update --node-key User=id --nodes User=people.csv --chunk 1 --connections 1"
-    assert interrupted(s, options, monkeypatch, after=2) == 1
+    assert interrupted(s.load, options, monkeypatch, after=2) == 1
     s.db.cypher("MATCH (n) DETACH DELETE n")
     assert (s.load(options), s.counts()) == (0, (3, 0))
     write(people=PEOPLE.replace("id:ID", "id:int"))
@@ -261,7 +261,7 @@ def test_a_listed_row_of_units_does_not_move_the_key_of_its_chunk(s, monkeypatch
     write(goods="item,mass\n,kg\nsalt,2\nrice,3\n")
     with monkeypatch.context() as patch:
         patch.setattr(delimited._Body, "_left_out", lambda *_: Batch([], [0]))
-        assert interrupted(s, "--nodes Good=goods.csv", patch, after=0) == 1
+        assert interrupted(s.load, "--nodes Good=goods.csv", patch, after=0) == 1
     assert (s.load("--nodes Good=goods.csv"), s.counts()) == (3, (2, 0))
     assert "line 2: looks like a row of units" in s.said
 
@@ -269,7 +269,7 @@ def test_a_listed_row_of_units_does_not_move_the_key_of_its_chunk(s, monkeypatch
 def test_a_chunk_that_may_have_gained_a_row_is_not_sent_again(s, monkeypatch):
     write(tags="tag,kind\n#metoo,\nada,name\n")
     options = "--nodes Tag=tags.csv --no-infer-types"
-    assert interrupted(s, options, monkeypatch, after=0) == 1
+    assert interrupted(s.load, options, monkeypatch, after=0) == 1
     with monkeypatch.context() as patch:
         patch.setattr(Ledger, "stores_marked_rows", False)
         assert s.load(options) == 2

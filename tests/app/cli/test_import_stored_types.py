@@ -202,7 +202,7 @@ def test_an_id_follows_the_graph_unless_its_type_is_stated(s, field, option, exp
 def test_a_resumed_import_keeps_the_type_that_its_ids_took_from_the_graph(s, monkeypatch):
     s.db.cypher("CREATE (:Person {id: 0})")
     options = f"{FILES} --chunk 1 --connections 1"
-    assert interrupted(s, options, monkeypatch, after=1) == 1
+    assert interrupted(s.load, options, monkeypatch, after=1) == 1
     assert (s.load(options), s.counts()) == (0, (4, 2))
     assert s.edges() == [(1, "KNOWS", 2), (2, "KNOWS", 3)]
 
@@ -227,7 +227,7 @@ def test_an_import_that_began_with_booleans_as_text_keeps_them(s, monkeypatch):
     write(ages="id,active\n1,true\n2,false\n")
     with monkeypatch.context() as patch:
         patch.setattr(Survey, "is_open", property(lambda survey: survey.kinds <= NUMERIC))
-        assert interrupted(s, PLAIN, patch, after=0) == 1
+        assert interrupted(s.load, PLAIN, patch, after=0) == 1
     assert s.load(PLAIN) == 0
     assert s.rows("MATCH (n:Person) RETURN n.id, n.active") == [(1, "true"), (2, "false")]
 
