@@ -369,3 +369,14 @@ test("concurrent calls share one discovery, and long ones let a short one pass",
   endLongCalls();
   await Promise.all(long);
 });
+
+test("a restore that would open secured data unasked is given up", async () => {
+  const { fetch, asked } = cluster(ok({ is_unprotected: true }));
+  const client = new Client(NODES, { fetch });
+  await assert.rejects(client.restore("/backups"), /given up/);
+  await client.restore("/backups", { withoutKeys: true });
+  const sent = asked.map(({ method, path }) => `${method} ${path}`);
+  assert.deepEqual(sent, ["POST /v1/restore", "DELETE /v1/restore", "POST /v1/restore"]);
+  assert.doesNotMatch(asked[0]?.body as string, /without_keys/);
+  assert.match(asked[2]?.body as string, /"without_keys":true/);
+});

@@ -6,13 +6,16 @@ from contextlib import nullcontext
 from typing import Any
 
 import httpx
+import msgspec
 import pytest
 import respx
 
+from cluster_core.jobs.ingest.job import IngestJob
 from kotoba_client import (
     AsyncClient,
     Client,
     CreateNode,
+    KotobaError,
     OperationAnswer,
     Timeout,
     Truncated,
@@ -101,3 +104,19 @@ def test_a_stream_without_its_summary_is_an_error(db, respx_mock, end):
     with pytest.raises(Unreachable, match="before the last row"):
         next(rows)
     assert route.call_count == 1
+
+
+@pytest.mark.parametrize(
+    ("is_unprotected", "without_keys", "is_given_up"),
+    [(True, False, True), (True, True, False), (False, False, False)],
+)
+def test_a_restore_that_would_open_secured_data_unasked_is_given_up(
+    db, respx_mock, is_unprotected, without_keys, is_given_up
+):
+    status = IngestJob(1, is_unprotected=is_unprotected).status()
+    route = respx_mock.route(path="/v1/restore").respond(json=msgspec.to_builtins(status))
+    with pytest.raises(KotobaError, match="given up") if is_given_up else nullcontext():
+        db.restore("/backups", without_keys=without_keys)
+    first, *rest = (call.request for call in route.calls)
+    assert (b"without_keys" in first.content) == without_keys
+    assert [request.method for request in rest] == (["DELETE"] if is_given_up else [])
