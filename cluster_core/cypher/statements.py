@@ -12,7 +12,7 @@ from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.list_paths import NO_LISTS, ListPaths
 from cluster_core.cypher.notifications import Notification, Review
 from cluster_core.cypher.requirements import Requirements
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Assignment, Store
 from cluster_core.cypher.values import Datum, Element, Path
 from cluster_core.errors import KotobaError
 from cluster_core.graph.evaluation.node_usage import NodeUsage
@@ -152,8 +152,9 @@ class Program(Protocol):
         """True if only procedures commit its batches. It may then open an explicit transaction."""
         ...
 
-    def has_read(self, key: str) -> bool:
-        """Return True if a run may have read the property ``key`` of some element."""
+    @property
+    def at_end(self) -> Assignment:
+        """Describes an assignment that follows a run, such as one by its caller."""
         ...
 
     async def run(

@@ -57,6 +57,7 @@ from cluster_core.search.conditions import Condition
 
 __all__ = [
     "BLIND",
+    "Assignment",
     "BatchOutcome",
     "BatchWork",
     "Batching",
@@ -76,6 +77,7 @@ __all__ = [
     "Services",
     "Store",
     "Writes",
+    "blind",
 ]
 
 Of = Literal["nodes", "edges"]
@@ -86,19 +88,19 @@ class Intent(NamedTuple):
 
     is_removal: bool = False
     """True if its nulls are written out, as in ``REMOVE``, and not computed."""
-    has_read: Callable[[str], bool] | None = None
-    """Tests whether the statement has read a key from the graph by then."""
-
-    def after(self, reads: Collection[Callable[[str], bool]]) -> Intent:
-        """Return this for an assignment that also follows the ``reads`` of other statements."""
-        if not reads:
-            return self
-        return self._replace(
-            has_read=lambda key: any(test(key) for test in (self.has_read, *reads) if test)
-        )
+    reads: tuple[Callable[[str], bool], ...] = ()
+    """Each tests whether a statement has read a key from the graph by then."""
 
 
 BLIND: Final = Intent()
+
+type Assignment = Callable[[Mapping[str, Datum]], Intent]
+"""Returns the intent of a planned assignment, given the parameters of a run."""
+
+
+def blind(parameters: Mapping[str, Datum]) -> Intent:
+    """The :data:`Assignment` that follows no read."""
+    return BLIND
 
 
 class Search(NamedTuple):

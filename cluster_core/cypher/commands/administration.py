@@ -17,7 +17,7 @@ from cluster_core.cypher.parser.clauses import Administration, Item, Projection,
 from cluster_core.cypher.parser.expressions import Constant, ListOf, Parameter
 from cluster_core.cypher.requirements import ADMIN, OWN_PASSWORD, Requirements
 from cluster_core.cypher.statements import Access, PlanStep, Program, Streaming, Table, Traits
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Store, blind
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import Forbidden
 
@@ -48,6 +48,7 @@ class AdministrationProgram:
 
     reads_files = in_transactions = is_autonomous = may_batch = False
     node_usage = None
+    at_end = staticmethod(blind)
     traits = Traits(is_administration=True)
     fingerprint = ""
     review = NOTHING_TO_REVIEW
@@ -71,9 +72,6 @@ class AdministrationProgram:
             name_parameters=_name_parameters(command),
             calls=self._arguments.requirements.calls,
         )
-
-    def has_read(self, key: str) -> bool:
-        return False
 
     async def run(
         self,

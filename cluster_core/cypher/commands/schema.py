@@ -11,7 +11,7 @@ from cluster_core.cypher.parser.expressions import Constant, MapOf, Parameter
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.schema.index_creation import checked_name, create_index
 from cluster_core.cypher.statements import Access, PlanStep, Program, Streaming, Table, Traits
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import Store, blind
 from cluster_core.cypher.values import Datum
 
 __all__ = ["SchemaProgram"]
@@ -23,6 +23,7 @@ class SchemaProgram:
     reads_files = False
     in_transactions = is_autonomous = may_batch = False
     node_usage = None
+    at_end = staticmethod(blind)
     traits = Traits()
     columns = ()
     fingerprint = ""
@@ -42,9 +43,6 @@ class SchemaProgram:
         inner = self._arguments.requirements if self._arguments else Requirements()
         privileges = {"access", *inner.privileges, *[action] * (mode != "explain")}
         self.requirements = Requirements.of(privileges, inner.calls)
-
-    def has_read(self, key: str) -> bool:
-        return False
 
     async def run(
         self,

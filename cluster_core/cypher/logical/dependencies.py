@@ -46,8 +46,6 @@ _IGNORING_CONTENT: Final = frozenset(
     ("coalesce", "collect", "count", "elementid", "endnode", "head", "id", "last", "length")
 ) | {"nodes", "range", "relationships", "reverse", "size", "startnode", "tail", "type"}
 _WITH_ELEMENTS: Final = Kind.ELEMENT | Kind.PATH | Kind.LIST | Kind.MAP
-_VERDICTS: Final = Kind.BOOLEAN | Kind.INTEGER | Kind.ELEMENT | Kind.PATH
-"""A function of an element that returns only these, such as a degree, passes on no property."""
 _CLAUSES_MAX: Final = 200
 """A longer subquery runs row by row, which keeps the analysis short."""
 
@@ -184,16 +182,6 @@ class Dependencies:
     def reads_graph(self, value: Expression | None) -> bool:
         """Return False only if no write can change the result of ``value``."""
         return self.of_values([value]) != Footprint()
-
-    def keys_read_by(self, part: Expression) -> set[str | None]:
-        """Return the properties that ``part`` may read, apart from its operands. None is any."""
-        reads = self._read_by(part)
-        if isinstance(part, Nested) and (call := part.batched_call):
-            gives_values = any(it & ~_VERDICTS for it in call.procedure.gives.values())
-            reads |= _PROPERTIES if gives_values and self._has_elements_in(call) else set()
-        elif isinstance(part, tree.Call) and part.name in FUNCTIONS:
-            reads = reads if FUNCTIONS[part.name].gives & ~_VERDICTS else set()
-        return {name for aspect, name in reads if (aspect, None) in _PROPERTIES}
 
     def is_stable(self, argument: Expression, wanted: Kind) -> bool:
         """Return True if no write can change an argument, or the map that an element becomes."""
@@ -441,12 +429,9 @@ class Dependencies:
     def _of_nested(self, nested: Nested) -> Footprint:
         """A batched function reads the graph only through the elements among its arguments."""
         call = nested.batched_call
-        if call is not None and not self._has_elements_in(call):
+        if call is not None and not any(map(self._has_elements, call.arguments)):
             return self.of_values(call.arguments)
         return Footprint(is_serial=True).add(self._of_clauses(operators_of(nested.query)))
-
-    def _has_elements_in(self, call: bound_tree.CallProcedure) -> bool:
-        return any(map(self._has_elements, call.arguments))
 
     def _lookup(self, part: Expression) -> tuple[Expression, str | None] | None:
         """Return the subject and the key if ``part`` may read a property, and not a list's item."""

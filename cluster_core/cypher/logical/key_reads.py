@@ -5,62 +5,128 @@ A hidden property reads as null, so such an assignment would destroy it
 expressions may stand for one element. The analysis runs when a hidden key is first assigned.
 
 The statements that a procedure runs exchange values with their caller, and with each other. So the
-reads of each count for all (``FunctionContext.key_reads``).
+reads of each count for all (``FunctionContext.key_reads``). Their parameters may hold elements.
 """
 
-from collections.abc import Sequence
-from functools import cached_property, partial
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, lru_cache, partial
 from math import inf
 from typing import Final
 
-from cluster_core.cypher.binder.bound_tree import Query
-from cluster_core.cypher.logical.dependencies import Dependencies
+from cluster_core.cypher.binder.bound_tree import Nested, Query
+from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.binder.type_inference import kind
+from cluster_core.cypher.logical.element_shapes import (
+    ElementShapes,
+    Shape,
+    is_internal,
+    may_be_element,
+    shape_of_value,
+)
+from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
-from cluster_core.cypher.parser.expressions import Constant, Expression
+from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.parser.walking import walk_syntax
-from cluster_core.cypher.store import BLIND, Intent
+from cluster_core.cypher.store import Assignment, Intent, blind
+from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["KeyReads"]
 
 _EVERY_KEY: Final = None
+_WITHOUT_PROPERTIES: Final = Kind.BOOLEAN | Kind.INTEGER | Kind.ELEMENT | Kind.PATH
+"""A function that returns only these, such as a degree, passes on no property."""
+_READING_NONE: Final = frozenset(
+    ("apoc.agg.first", "apoc.agg.last", "apoc.node.labels", "apoc.rel.type", "coalesce", "collect")
+) | {"elementid", "id", "labels", "max", "min", "type"}
+_READING_ITEMS: Final = ("apoc.map.mergelist",)
+_SHAPES_MAX: Final = 8
 
 
 class KeyReads:
     """The properties that one statement reads from the graph."""
 
-    def __init__(self, query: Query, dependencies: Dependencies) -> None:
+    def __init__(self, query: Query, info: StatementInfo) -> None:
         self._query = query
-        self._dependencies = dependencies
+        self._info = info
 
-    def of_changes(self, changes: Sequence[Change]) -> Intent:
-        """Return the intent of assignments to one subject, which are evaluated together."""
-        if all(isinstance(it, SetProperty) and it.value == Constant(None) for it in changes):
-            return Intent(is_removal=True)
+    def of_changes(self, changes: Sequence[Change]) -> Assignment:
+        """Describe assignments to one subject, which are evaluated together."""
+        if all(isinstance(it, SetProperty) and it.value == tree.Constant(None) for it in changes):
+            return lambda parameters: Intent(is_removal=True)
         last = changes[-1]
-        return BLIND if isinstance(last, SetLabels) else self.after([last.subject, last.value])
+        return blind if isinstance(last, SetLabels) else self.after([last.subject, last.value])
 
-    def after(self, values: Sequence[Expression]) -> Intent:
-        """Return the intent of an assignment that follows the evaluation of ``values``."""
-        return Intent(has_read=partial(self._has_read_before, values))
+    def after(self, values: Sequence[Expression] | None) -> Assignment:
+        """Describe an assignment that follows ``values``, or with None the whole statement."""
+        return partial(self._intent, _Place(values))
 
-    def has_read(self, key: str) -> bool:
-        """Return True if the statement reads ``key`` anywhere."""
-        return self._first_read(key) < inf
-
-    def _has_read_before(self, values: Sequence[Expression], key: str) -> bool:
-        first = self._first_read(key)
-        return any(first <= max(part.start, part.end) for it in values for part in it.walk())
-
-    def _first_read(self, key: str) -> float:
-        return min(self._first_reads.get(name, inf) for name in (key, _EVERY_KEY))
+    def _intent(self, place: _Place, parameters: Mapping[str, Datum]) -> Intent:
+        names = self._info.parameters if self._info.has_element_parameters else ()
+        shape = shape_of_value({name: parameters.get(name) for name in names})
+        return Intent(reads=(_ReadsBefore(self, shape, place),))
 
     @cached_property
-    def _first_reads(self) -> dict[str | None, int]:
-        """The place in the text at which each key is first read."""
+    def first_reads(self) -> _FirstReads:
+        """Gives the offset of each key's first read, for parameters of some shape."""
+        return lru_cache(_SHAPES_MAX)(self._first_reads)
+
+    def _first_reads(self, parameters: Shape) -> dict[str | None, int]:
+        shapes = ElementShapes(self._query, self._info, parameters)
         reads = [
             (key, part.start)
             for part in walk_syntax(self._query)
             if isinstance(part, Expression)
-            for key in self._dependencies.keys_read_by(part)
+            for key in self._keys_read_by(part, shapes)
         ]
         return dict(sorted(reads, key=lambda read: -read[1]))
+
+    def _keys_read_by(self, part: Expression, shapes: ElementShapes) -> list[str | None]:
+        match part:
+            case tree.Property(subject, key) | tree.Subscript(subject, tree.Constant(str(key))):
+                return [key] * may_be_element(shapes.of(subject))
+            case tree.Subscript(subject, index) if kind(index, self._info) & Kind.STRING:
+                reads_all = may_be_element(shapes.of(subject))
+            case tree.MapProjection(subject, True):
+                reads_all = may_be_element(shapes.of(subject))
+            case tree.Call(name, arguments) if not (name in _READING_NONE or is_internal(part)):
+                gives = kind(part, self._info)
+                is_deep = gives is Kind.STRING or name in _READING_ITEMS  # as in writing JSON
+                given = map(shapes.of, () if gives in _WITHOUT_PROPERTIES else arguments)
+                reads_all = any(given if is_deep else map(may_be_element, given))
+            case Nested() if call := part.batched_call:
+                reads_all = any(map(shapes.of, call.arguments))
+            case _:
+                reads_all = False
+        return [_EVERY_KEY] * reads_all
+
+
+type _FirstReads = Callable[[Shape], dict[str | None, int]]
+
+
+@dataclass(eq=False)
+class _Place:
+    """The end of some values in the text."""
+
+    values: Sequence[Expression] | None
+
+    @cached_property
+    def offset(self) -> float:
+        if self.values is None:
+            return inf
+        return max(
+            (max(it.start, it.end) for value in self.values for it in value.walk()), default=0
+        )
+
+
+@dataclass(frozen=True)
+class _ReadsBefore:
+    """Tests for the read of a key before a place. Runs with like parameters get equal tests."""
+
+    reads: KeyReads
+    parameters: Shape
+    place: _Place
+
+    def __call__(self, key: str) -> bool:
+        first = self.reads.first_reads(self.parameters)
+        return any(first[name] <= self.place.offset for name in first.keys() & {key, _EVERY_KEY})

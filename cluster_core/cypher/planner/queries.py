@@ -172,7 +172,6 @@ def plan_fragment(
 def _builder(
     query: bound_tree.Query, info: StatementInfo, text: str, estimates: Estimates
 ) -> PlanBuilder:
-    dependencies = Dependencies(query, info)
     statement = Statement(
         ExplainFormatter(text, info.names),
         estimates,
@@ -180,8 +179,8 @@ def _builder(
         query.writes,
         len(info.names),
         _nested,
-        dependencies,
-        KeyReads(query, dependencies),
+        Dependencies(query, info),
+        KeyReads(query, info),
         info.kinds,
         info.trail_slots,
         info.segment_slots,
@@ -395,8 +394,8 @@ def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
     independence = builder.statement.dependencies.independence(changes)
     groups = updates.grouped(settings)
     for group in groups:
-        intent = builder.statement.key_reads.of_changes([setting.change for setting in group])
-        group[0] = group[0]._replace(intent=intent)
+        assignment = builder.statement.key_reads.of_changes([setting.change for setting in group])
+        group[0] = group[0]._replace(assignment=assignment)
     return updates.Settings(groups, sorted(slots), independence, builder.write_orders)
 
 
@@ -541,7 +540,7 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         is_stable = all(starmap(builder.statement.dependencies.is_stable, pairs))
         stage = partial(stage, has_stable_arguments=is_stable)
     if procedure.writes:
-        stage = partial(stage, intent=builder.statement.key_reads.after(call.arguments))
+        stage = partial(stage, assignment=builder.statement.key_reads.after(call.arguments))
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
     filters_last = is_declared_eager(call) and not call.optional
     if call.where is not None and not filters_last:

@@ -19,7 +19,6 @@ from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.dynamic_order import DynamicOrder
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.logical.assumptions import Assumptions
-from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.key_reads import KeyReads
 from cluster_core.cypher.logical.node_usage import node_usage
 from cluster_core.cypher.parser.clauses import Query
@@ -29,7 +28,7 @@ from cluster_core.cypher.prepared.variants import Variant, Variants
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.statements import Access, Traits
-from cluster_core.cypher.store import GraphStatistics
+from cluster_core.cypher.store import Assignment, GraphStatistics
 from cluster_core.cypher.values import Datum
 
 __all__ = ["LIFTED_DIVISOR", "PreparedQuery"]
@@ -124,13 +123,9 @@ class PreparedQuery:
     def is_current(self) -> bool:
         return all(PROCEDURES.get(called.name) is called for called in self.general.info.procedures)
 
-    def has_read(self, key: str) -> bool:
-        return self._key_reads.has_read(key)
-
     @cached_property
-    def _key_reads(self) -> KeyReads:
-        bound, info = self.general.query, self.general.info
-        return KeyReads(bound, Dependencies(bound, info))
+    def at_end(self) -> Assignment:
+        return KeyReads(self.general.query, self.general.info).after(None)
 
     def copy_for(self, literals: Literals) -> Self:
         """Return the program of a text that has the key of this template."""

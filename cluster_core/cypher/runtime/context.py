@@ -31,7 +31,7 @@ from cluster_core.cypher.semantics.sizes import (
     weight,
 )
 from cluster_core.cypher.statements import Program
-from cluster_core.cypher.store import Store
+from cluster_core.cypher.store import BLIND, Assignment, Intent, Store
 from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Path, Relationship
 from cluster_core.errors import TooLarge
 
@@ -179,6 +179,18 @@ class ExecutionContext:
         inner = ExecutionContext(store, self.parameters, functions, self.governor, self.limits)
         inner.profile, inner.prepare = self.profile, self.prepare
         return inner
+
+    def intent_of(self, assignment: Assignment) -> Intent:
+        """Return the intent of ``assignment`` in this run, after the reads of other statements."""
+        if not self.store.is_restricted:
+            return BLIND
+        if (own := self._intents.get(assignment)) is None:
+            own = self._intents[assignment] = assignment(self.parameters)
+        return own._replace(reads=(*own.reads, *self.function_context.key_reads))
+
+    @cached_property
+    def _intents(self) -> dict[Assignment, Intent]:
+        return {}
 
     @property
     def graph(self) -> GraphView:

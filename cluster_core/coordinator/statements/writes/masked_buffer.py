@@ -236,7 +236,7 @@ class MaskedBuffer(CheckedBuffer):
 
 
 def _require_independent(key: str, value: Value, intent: Intent) -> None:
-    if value is None or (intent.has_read and intent.has_read(key)):
+    if value is None or any(has_read(key) for has_read in intent.reads):
         raise Forbidden(
             f"Permission denied: `{key[:100]}` is hidden from your user and reads as null, so this "
             "assignment would erase it. Leave the key out, set it without reading it, or REMOVE it"

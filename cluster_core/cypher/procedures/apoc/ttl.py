@@ -33,7 +33,7 @@ async def _expire(
     due_ms = integer(time_ms + (call.functions.now_ms if from_now else 0))
     for loaded in await elements_of(call, "nodes", present(node, "node")):
         call.store.set_labels(loaded, add=["TTL"])
-        call.store.set_properties(loaded, {"ttl": due_ms})
+        call.store.set_properties(loaded, {"ttl": due_ms}, intent=call.intent)
     if not _has_policy(call):
         call.store.warn(NO_EXPIRY_POLICY)
     return []

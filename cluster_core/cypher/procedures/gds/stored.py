@@ -129,7 +129,8 @@ async def write_properties(
                 if node is None or not values:
                     continue
                 if not (skips_equal and values.items() <= node.current_properties().items()):
-                    call.store.set_properties(node, await storable(call, values))
+                    properties = await storable(call, values)
+                    call.store.set_properties(node, properties, intent=call.intent)
                     written += len(values)
         return written
 

@@ -31,7 +31,7 @@ from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, 
 from cluster_core.cypher.runtime.vectors import Nodes, Numbers
 from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.statements import Program, Table
-from cluster_core.cypher.store import BLIND, Intent, Store
+from cluster_core.cypher.store import Assignment, Intent, Store, blind
 from cluster_core.cypher.values import KINDS, Datum, Element, kind_of
 from cluster_core.errors import TooLarge
 
@@ -87,18 +87,18 @@ class ProcedureInvocation:
         run: ExecutionContext,
         procedure: Procedure,
         yielded: frozenset[str],
-        intent: Intent = BLIND,
+        assignment: Assignment = blind,
     ) -> None:
         self._run = run
         self._procedure = procedure
         self.store, self.limits, self.functions = run.store, run.limits, run.function_context
         self.view, self.meter = None if isinstance(run.view, OverlayView) else run.view, run
-        self.yielded, self._intent = yielded, intent
+        self.yielded, self._assignment = yielded, assignment
         self.kept_bytes = 0
 
     @property
     def intent(self) -> Intent:
-        return self._intent.after(self.functions.key_reads)
+        return self._run.intent_of(self._assignment)
 
     @property
     def searched(self) -> Traffic:
@@ -127,7 +127,7 @@ class ProcedureInvocation:
         await self._run.load(values)
 
     def on(self, store: Store) -> ProcedureInvocation:
-        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded, self._intent)
+        invocation = ProcedureInvocation(self._run, self._procedure, self.yielded, self._assignment)
         invocation.store = store
         return invocation
 
@@ -163,13 +163,11 @@ class ProcedureInvocation:
         governor = run.governor.nested(held)  # a batch is a transaction with a limit of its own
         if (usage := store.usage) is not None:
             usage.note_inner(program.fingerprint)
-        reads = functions.key_reads
-        if self._intent.has_read:
-            reads.add(self._intent.has_read)
-        reads.discard(program.has_read)  # its own reads count only before an assignment
+        own = program.at_end(parameters).reads if store.is_restricted else ()
+        functions.key_reads.update(self.intent.reads)
+        functions.key_reads.difference_update(own)  # these count only for later assignments
         table = await program.run(store, parameters, functions, governor, stream=stream)
-        if table.columns:
-            reads.add(program.has_read)
+        functions.key_reads.update(own)
         return table
 
     async def rows_of(self, text: str) -> list[list[Datum]]:
@@ -184,7 +182,7 @@ class ProcedureCall(Stage):
     yields: list[tuple[int, int]]
     has_stable_arguments: bool = False
     """No write can change them, so the calls use those of the prefetch."""
-    intent: Intent = BLIND
+    assignment: Assignment = blind
 
     def __post_init__(self) -> None:
         outputs = [*self.procedure.gives, POSITION]
@@ -206,7 +204,7 @@ class ProcedureCall(Stage):
             given = [await argument.value(run, row) for argument in self.arguments]
             arguments = await _coerced(run, self.procedure, given)
         invocation, with_arguments = (
-            ProcedureInvocation(run, self.procedure, self._yielded, self.intent),
+            ProcedureInvocation(run, self.procedure, self._yielded, self.assignment),
             run.passing_bytes,
         )
         await run.spend(_CALL_WORK + _work_of(arguments))
@@ -342,12 +340,17 @@ class CallInTransactions(BlockingStage):
     procedure: Procedure
     arguments: list[Evaluator]
     yields: list[tuple[int, int]]
-    intent: Intent = BLIND
+    assignment: Assignment = blind
 
     async def finish(self) -> Batches:
         run = self.run
         call = ProcedureCall(
-            self.procedure, self.arguments, self.yields, intent=self.intent, run=run, seed=self.seed
+            self.procedure,
+            self.arguments,
+            self.yields,
+            assignment=self.assignment,
+            run=run,
+            seed=self.seed,
         )
         results: Rows = []
         for given in self.rows:

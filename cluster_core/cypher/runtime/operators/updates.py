@@ -38,7 +38,7 @@ from cluster_core.cypher.runtime.pipeline import (
 )
 from cluster_core.cypher.semantics.dynamic_labels import label_names, relationship_type
 from cluster_core.cypher.semantics.property_values import are_short, equals_nothing, stored
-from cluster_core.cypher.store import BLIND, Intent
+from cluster_core.cypher.store import Assignment, blind
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.float_lists import is_vector
@@ -173,7 +173,7 @@ class Setting(NamedTuple):
     key: Evaluator | str | None
     value: Evaluator | None
     """For labels, the list of the dynamic ones."""
-    intent: Intent = BLIND
+    assignment: Assignment = blind
     """In the first item of a group, that of the whole group."""
 
 
@@ -322,7 +322,7 @@ async def _set(
         properties = order.properties(run, row, subject, given, replaces=replaces)
         maps = subject.current_properties(), given, properties
         order.count_write(run, row, subject, maps, replaces=replaces)
-    intent = first.intent.after(run.function_context.key_reads)
+    intent = run.intent_of(first.assignment)
     if run.store.set_properties(subject, properties, replace=replaces, intent=intent):
         run.work += size_of(subject) // 128
 

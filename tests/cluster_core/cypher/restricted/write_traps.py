@@ -205,6 +205,12 @@ async def nothing_is_computed_from_a_hidden_key(office):
         "SET a.salary = apoc.cypher.runFirstColumnSingle('RETURN coalesce(a.salary, 0)', {a: a})",
         """WITH a, apoc.cypher.runFirstColumnSingle('RETURN coalesce(a.salary, 0)', {a: a}) AS old
         CALL apoc.create.setProperty(a, 'salary', old) YIELD node RETURN 1""",
+        "CALL db.create.setNodeVectorProperty(a, 'salary', [coalesce(a.salary, 0.0)])",
+        """CALL apoc.cypher.doIt('SET a.old = coalesce(a.salary, 0)', {a: a}) YIELD value
+        RETURN 0 AS n UNION MATCH (b {name: 'Ada'}) SET b.salary = b.old + 1 RETURN 1 AS n""",
+        "WITH a, [{b: a}] AS rows SET a.salary = [row IN rows | coalesce(row.b.salary, 0)][0]",
+        "SET a.salary = coalesce(apoc.map.mergeList([a]).salary, 0)",
+        "SET a.salary = size(apoc.convert.toJson({nested: [a]}))",
         "SET a.pin = a.pin + 1",  # the refusal does not tell that it has none
     ):
         refusal = await office.refused(Forbidden, f"{ADA} {change}")
@@ -230,6 +236,25 @@ async def nothing_is_computed_from_a_hidden_key(office):
     assert await office.admin(f"{ADA} RETURN a.salary") == [[3]]
 
 
+@trap()
+async def passing_an_element_on_reads_none_of_its_keys(office):
+    rows = "UNWIND [{name: 'Ada', salary: 5}] AS row"
+    for change in (
+        "WITH apoc.coll.toSet(collect(a)) AS some UNWIND some AS b SET b.salary = 5",
+        "WITH min(a) AS b, apoc.agg.first(a) AS c SET b.salary = size(apoc.node.labels(c))",
+        "WITH apoc.map.fromPairs(collect([a.name, a])) AS m WITH m['Ada'] AS b SET b.salary = 5",
+        f"""{rows} WITH collect({{b: a, row: row}}) AS pairs UNWIND pairs AS pair
+        WITH pair.b AS b, pair.row AS row SET b.salary = row.salary""",
+        f"""{rows} CALL apoc.cypher.doIt('SET a.salary = row.salary', {{a: a, row: row}})
+        YIELD value RETURN 1""",
+        f"""{rows} CALL apoc.do.when(true, 'SET a += apoc.map.clean(row, [], [])', '',
+        {{a: a, row: row}}) YIELD value RETURN 1""",
+    ):
+        await office.admin(f"{ADA} SET a.salary = 7001")
+        await office.clerk(f"{ADA} {change}")
+        assert await office.admin(f"{ADA} RETURN a.salary < 7001") == [[True]], change
+
+
 @trap(MODES[:1])
 async def no_batch_computes_from_a_hidden_key(office):
     async def errors_of(query, action, before="WITH 0 AS old"):
@@ -246,8 +271,16 @@ async def no_batch_computes_from_a_hidden_key(office):
     ):
         assert "would erase it" in await errors_of(*arguments)
     assert await office.admin(f"{ADA} RETURN a.salary") == [[7001]]
-    assert await errors_of("RETURN a", "SET a.salary = 1") == "{}"
-    assert await office.admin(f"{ADA} RETURN a.salary") == [[1]]
+    for salary, (query, action) in enumerate(
+        (
+            ("RETURN a, row", "SET a.salary = row.salary"),
+            ("WITH * WHERE row.salary >= 0 RETURN a, row.salary AS new", "SET a.salary = new"),
+            ("RETURN row", "MATCH (b {name: row.name}) SET b += apoc.map.clean(row, [], [])"),
+        )
+    ):
+        rows = f"UNWIND [{{name: 'Ada', salary: {salary}}}] AS row"
+        assert await errors_of(f"{rows} {query}", action) == "{}"
+        assert await office.admin(f"{ADA} RETURN a.salary") == [[salary]]
 
 
 @trap()
