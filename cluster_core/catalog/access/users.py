@@ -23,6 +23,7 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.credential_table import CredentialTable
+from cluster_core.catalog.access.denials import denials_in
 from cluster_core.catalog.access.logins import Logins, source_of
 from cluster_core.catalog.access.password_hasher import PasswordHasher
 from cluster_core.catalog.access.role_rules import changed, with_user_renamed
@@ -427,7 +428,7 @@ class Users:
                 held, edited = set(role.impersonates), changed(role, others, revokes=revokes)
                 draft.set_targets(edited, held - uids if revokes else held | uids)
 
-        restricts = all(rule.is_denial != revokes for rule in rules)
+        restricts = revokes or all(rule.is_denial for rule in rules)
         return await self._change(edit, deadline, restricts=restricts)
 
     async def _change(
@@ -440,7 +441,7 @@ class Users:
             edit(draft)
             roles = filterfalse(_is_default, draft.roles.values())
             after = replace(accounts, users=tuple(draft.users.values()), roles=tuple(roles))
-            if restricts:
+            if restricts and denials_in(accounts) <= denials_in(after):
                 after = self._table.kept_dormant(accounts, after)
             if self._check is not None:
                 self._check(accounts, after)

@@ -186,6 +186,19 @@ async def test_nothing_is_activated_before_the_version_rises(node, version):
     ]
 
 
+@pytest.mark.parametrize("revoke", ["REVOKE", "REVOKE GRANT"])
+async def test_a_revocation_during_the_upgrade_wakes_no_grant(node, version, revoke):
+    await make_dormant(node)
+    part = "MATCH {*} ON GRAPH neo4j NODES A"
+    await run(
+        node, "REVOKE ROLE architect, own FROM ada", "CREATE ROLE dba", "GRANT ROLE dba TO ada"
+    )
+    await run(node, "GRANT INDEX MANAGEMENT ON DATABASE neo4j TO dba", f"GRANT {part} TO dba")
+    assert not user(node).may("drop_index", "neo4j")
+    await run(node, f"{revoke} {part} FROM dba")
+    assert not user(node).may("drop_index", "neo4j")
+
+
 async def test_only_dropping_the_generated_role_lets_the_grants_count(node, version):
     await make_dormant(node)
     version(14)
