@@ -37,7 +37,7 @@ def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) ->
     """
     result = Revoked(credentials, [], [], [])
     accounts = common_accounts(credentials.accounts, newest.accounts)
-    accounts = united(accounts, _of_later_targets(accounts, newest.accounts))
+    accounts = united(accounts, _of_later_targets(credentials.accounts, newest.accounts))
     later_keys = {key.id: LimitedKey(key, ()) for key in newest.keys}
     later_keys |= {limited.key.id: limited for limited in newest.accounts.limited_keys}
     later_users = {user.effective_uid: user for user in newest.accounts.users}
@@ -74,10 +74,11 @@ def revoked(credentials: Credentials, newest: Credentials, moment: Timestamp) ->
     return result._replace(credentials=Credentials(keys, accounts))
 
 
-def _of_later_targets(accounts: Accounts, newest: Accounts) -> Iterator[Denial]:
-    """Yield the denials that would be lifted by switching each alias back to its earlier target."""
-    later, denials = {alias.name: alias.target for alias in newest.aliases}, denials_in(accounts)
-    for source, target in {(later.get(it.name), it.target) for it in accounts.aliases}:
+def _of_later_targets(earlier: Accounts, newest: Accounts) -> Iterator[Denial]:
+    """Yield the later denials that switching each alias back to its earlier target would lift."""
+    later = {alias.name: alias.target for alias in newest.aliases}
+    denials = denials_in(newest) - denials_in(earlier)
+    for source, target in {(later.get(it.name), it.target) for it in earlier.aliases}:
         yield from (denial.on(target) for denial in denials if denial.rule.database == source)
 
 

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.catalog.access.common_rights import common_accounts
+from cluster_core.catalog.access.denials import denials_in
 from cluster_core.catalog.access.principals import Principals
 from cluster_core.catalog.access.role_rules import changed, rules_of
 from cluster_core.catalog.credentials import (
@@ -20,6 +21,7 @@ from cluster_core.catalog.credentials import (
     UserRole,
 )
 from cluster_core.common.security.passwords import hash_password
+from cluster_core.jobs.ingest.revocations import revoked
 from tests.cluster_core.catalog.test_dormant_grants import (
     DATABASES,
     random_accounts,
@@ -130,6 +132,17 @@ def test_a_revoked_default_grant_of_public_stays_revoked():
     for moments in (Accounts(), later), (later, Accounts()):
         (public,) = common_accounts(*moments).roles
         assert rules_of(public) == rules_of(later.roles[0])
+
+
+def test_an_alias_takes_only_later_denials_back_to_its_earlier_target():
+    def credentials(target, *denied):
+        rules = (ActionRule("green", True, action) for action in denied)
+        aliases = (Alias("live", target, b""),)
+        return Credentials(accounts=Accounts(roles=(role("app", *rules),), aliases=aliases))
+
+    result = revoked(credentials("blue", "write"), credentials("green", "write", "access"), 0)
+    denials = denials_in(result.credentials.accounts)
+    assert [it.rule.action for it in denials if it.rule.database == "blue"] == ["access"]
 
 
 def test_index_management_does_not_keep_a_revoked_listing():
