@@ -33,8 +33,9 @@ def test_the_table_its_download_and_the_history_show_floats(
     with page.expect_download() as started:
         button(page, "Table as CSV").click()
     with Path(started.value.path()).open(encoding="utf-8-sig", newline="") as file:
-        _, row = csv.reader(file)
-    assert row[2:] == [*shown, '{"x": 0.0}', "1.0"]
+        header, row = csv.reader(file)
+    assert header[6] == "c:float[]"
+    assert row[2:] == [*shown[:-1], "1.0;2.5", '{"x": 0.0}', "1.0"]
 
     page.get_by_role("cell").get_by_role("button", name="Pen").click()
     panel = page.get_by_label("Selected")
