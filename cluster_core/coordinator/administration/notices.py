@@ -29,7 +29,7 @@ from cluster_core.common.reports.deployment import Notice
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.security.action_policy import pattern_of
 from cluster_core.common.security.actions import ACTIONS, EXECUTION
-from cluster_core.common.security.principals import ALL_DATABASES
+from cluster_core.common.security.principals import ALL_DATABASES, GENERATED_PREFIX
 from cluster_core.coordinator.administration.context import Request
 from cluster_core.cypher.procedures.registry import PROCEDURES, user_defined_functions
 
@@ -269,7 +269,8 @@ def _of_roles(
                 yield finding, f"GRANT ROLE {', '.join(sorted(idle))} TO {name}"
     if arguments.get("copy_of") == ADMIN:
         yield "copy", arguments["name"]
-    if (gone := old.roles.keys() - new.roles.keys()) and request.catalog.has_single_sign_on():
+    gone = [it for it in old.roles.keys() - new.roles.keys() if not it.startswith(GENERATED_PREFIX)]
+    if gone and request.catalog.has_single_sign_on():
         yield from product(["token"], gone)
 
 
