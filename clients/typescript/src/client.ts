@@ -773,11 +773,11 @@ export class Client {
     };
     const restore = (await this.request("POST", "/v1/restore", { body })) as Restore;
     if (restore.is_unprotected === true && withoutKeys !== true) {
-      await this.request("DELETE", "/v1/restore");
-      throw new KotobaError(
-        "the restore was given up, because this server's release would open the data to every " +
-          "client: upgrade it, create a user or key first, or pass withKeys",
-      );
+      const cause = "this server's release opens the restored data to every client";
+      await this.request("DELETE", "/v1/restore").catch(() => {
+        throw new KotobaError(`${cause}: create a user or key now`);
+      });
+      throw new KotobaError(`given up, because ${cause}: upgrade it, or create a user first`);
     }
     return restore;
   }

@@ -120,3 +120,11 @@ def test_a_restore_that_would_open_secured_data_unasked_is_given_up(
     first, *rest = (call.request for call in route.calls)
     assert (b"without_keys" in first.content) == without_keys
     assert [request.method for request in rest] == (["DELETE"] if is_given_up else [])
+
+
+def test_a_restore_that_has_opened_secured_data_says_so(db, respx_mock):
+    status = IngestJob(1, is_unprotected=True).status()
+    respx_mock.post(path="/v1/restore").respond(json=msgspec.to_builtins(status))
+    respx_mock.delete(path="/v1/restore").respond(422, json={"code": "invalid_request"})
+    with pytest.raises(KotobaError, match="to every client: create a user or key now"):
+        db.restore("/backups")

@@ -50,11 +50,12 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
     body = {"target": os.path.abspath(target) if is_local else target, **options}
     status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
     if status["is_unprotected"] and not options.get("without_keys"):
-        request(url, "DELETE", PATH)
-        raise CommandFailed(
-            "the restore was given up, because this server's release would open the data to every "
-            "client: upgrade it, create a user or key first, or add --with-keys"
-        )
+        cause = "this server's release opens the restored data to every client"
+        try:
+            request(url, "DELETE", PATH)
+        except CommandFailed as error:
+            raise CommandFailed(f"{cause}: create a user or key now") from error
+        raise CommandFailed(f"given up, because {cause}: upgrade it, or create a user first")
     follow(url, status, as_json=as_json)
 
 

@@ -166,11 +166,12 @@ class Administration(Base):
         body = {"target": target, "as_of": as_of, "cluster": cluster, **keys, **given}
         restore = self._answer(untimed("POST", "/v1/restore", body), Restore)
         if restore.is_unprotected and not without_keys:
-            self.request("DELETE", "/v1/restore")
-            raise KotobaError(
-                "the restore was given up, because this server's release would open the data to "
-                "every client: upgrade it, create a user or key first, or pass with_keys=True"
-            )
+            cause = "this server's release opens the restored data to every client"
+            try:
+                self.request("DELETE", "/v1/restore")
+            except KotobaError as error:
+                raise KotobaError(f"{cause}: create a user or key now") from error
+            raise KotobaError(f"given up, because {cause}: upgrade it, or create a user first")
         return restore
 
     def restoring(self) -> Restore:
