@@ -501,6 +501,7 @@ class Subsystems(ABC):
             self.clock,
             self.wall,
             self.config,
+            self.meta.cluster_version,
         )
         self.new_databases = NewDatabases(
             meta,

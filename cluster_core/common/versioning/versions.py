@@ -35,6 +35,9 @@ V0_10_GRANTS_COUNT: Final = 14
 V0_10_LATE_ADMINISTRATOR: Final = 14
 """An open cluster adopts the admin key and the first user that a server is given."""
 
+V0_10_SECURED_OPENING: Final = 14
+"""A restore adds its credentials in the entry that opens its data."""
+
 V0_10_GENERATED_SECRET: Final = 14
 """A secured cluster without a configured secret refuses the public key."""
 

@@ -26,6 +26,7 @@ from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, rfc3
 from cluster_core.common.reports.status import RestoreNote
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import Timestamp
+from cluster_core.common.versioning.versions import V0_10_SECURED_OPENING, require_version
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, TooLarge, Unavailable
 from cluster_core.graph.indexes.definitions import (
     IndexDefinition,
@@ -95,7 +96,9 @@ class RestorePlanner:
         clock: HybridClock,
         wall: VerifiedWallClock,
         config: ClusterConfig,
+        cluster_version: Callable[[], int],
     ) -> None:
+        self._cluster_version = cluster_version
         self._cluster_id = cluster_id
         self._targets = targets
         self._credentials = credentials
@@ -114,6 +117,9 @@ class RestorePlanner:
         newest = await self._newest(request, chain)
         is_exposed = await self._would_expose(chain, newest.backup)
         with_keys |= is_exposed and not request.without_keys
+        if is_exposed and with_keys:
+            feature = "restoring secured data into an open cluster"
+            require_version(self._cluster_version(), V0_10_SECURED_OPENING, feature)
         credentials, remarks = Credentials(), list[RestoreNote]()
         if with_keys:
             credentials, remarks = await self._credentials_of(request, chain, newest)

@@ -96,7 +96,7 @@ async def _set_vector(call: Invocation, element: Datum, key: Datum, vector: Datu
     if not are_numbers or not all(map(isfinite, vector)):
         raise argument_error("a vector must be a non-empty list of finite numbers")
     await call.load([present(element, "the node or relationship")])
-    properties = {present(key, "key"): list(map(float, vector))}
+    properties: dict[str, Datum] = {present(key, "key"): list(map(float, vector))}
     call.store.set_properties(element, properties, intent=call.intent)
     await call.spend(10 + len(vector) // 4)
     return []

@@ -9,6 +9,7 @@ import pytest
 from cluster_core.catalog.access.denials import Denial
 from cluster_core.catalog.credentials import Accounts, ActionRule, generated_role
 from cluster_core.errors import InvalidRequest
+from cluster_core.jobs.ingest import planning
 from cluster_core.jobs.ingest.driver import IngestDriver
 from cluster_core.jobs.ingest.notes import of_denials
 from tests.simulation.harness.world import play
@@ -183,6 +184,18 @@ def test_a_job_that_the_previous_release_has_opened_still_adds_the_credentials(m
 
     open_now = IngestDriver._open
     monkeypatch.setattr(IngestDriver, "_open", open_as_released)
+    alone(scenario)
+
+
+@pytest.mark.full
+def test_an_open_cluster_refuses_secured_data_while_the_previous_release_may_lead(monkeypatch):
+    async def scenario(world):
+        site = await secured(world)
+        await site.back_up()
+        with pytest.raises(InvalidRequest, match="into an open cluster needs cluster version"):
+            await recovered(site)
+
+    monkeypatch.setattr(planning, "V0_10_SECURED_OPENING", planning.V0_10_SECURED_OPENING + 1)
     alone(scenario)
 
 
