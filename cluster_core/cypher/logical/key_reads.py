@@ -14,7 +14,7 @@ from functools import cached_property, lru_cache, partial
 from math import inf
 from typing import Final
 
-from cluster_core.cypher.binder.bound_tree import Nested, Query
+from cluster_core.cypher.binder.bound_tree import CallProcedure, Query
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.binder.type_inference import kind
 from cluster_core.cypher.logical.element_shapes import (
@@ -28,6 +28,7 @@ from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.parser.walking import walk_syntax
+from cluster_core.cypher.procedures import Procedure
 from cluster_core.cypher.store import Assignment, Intent, blind
 from cluster_core.cypher.values import Datum, Kind
 
@@ -76,12 +77,14 @@ class KeyReads:
         reads = [
             (key, part.start)
             for part in walk_syntax(self._query)
-            if isinstance(part, Expression)
+            if isinstance(part, Expression | CallProcedure)
             for key in self._keys_read_by(part, shapes)
         ]
         return dict(sorted(reads, key=lambda read: -read[1]))
 
-    def _keys_read_by(self, part: Expression, shapes: ElementShapes) -> list[str | None]:
+    def _keys_read_by(
+        self, part: Expression | CallProcedure, shapes: ElementShapes
+    ) -> list[str | None]:
         match part:
             case tree.Property(subject, key) | tree.Subscript(subject, tree.Constant(str(key))):
                 return [key] * may_be_element(shapes.of(subject))
@@ -94,11 +97,18 @@ class KeyReads:
                 is_deep = gives is Kind.STRING or name in _READING_ITEMS  # as in writing JSON
                 given = map(shapes.of, () if gives in _WITHOUT_PROPERTIES else arguments)
                 reads_all = any(given if is_deep else map(may_be_element, given))
-            case Nested() if call := part.batched_call:
-                reads_all = any(map(shapes.of, call.arguments))
+            case CallProcedure(procedure) if _may_copy_properties(procedure):
+                reads_all = any(map(shapes.of, part.arguments))
             case _:
                 reads_all = False
         return [_EVERY_KEY] * reads_all
+
+
+def _may_copy_properties(procedure: Procedure) -> bool:
+    """True for a plugin's function, a tree or an export. Dynamic Cypher reports its own reads."""
+    gives_copies = not {Kind.MAP, Kind.STRING}.isdisjoint(procedure.gives.values())
+    is_plain_read = not (procedure.writes or "params" in procedure.takes)
+    return procedure.batch_body is not None or (gives_copies and is_plain_read)
 
 
 type _FirstReads = Callable[[Shape], dict[str | None, int]]
