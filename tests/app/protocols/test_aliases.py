@@ -277,7 +277,7 @@ async def test_a_switch_names_those_whose_privileges_it_changes(admin, http, com
     assert names(named, "denials on `green` that they lack on `blue`") == (word != "drop")
     assert names(word, "API keys") == (word != "drop")
     assert not names(safe, "")
-    for user in (homed, safe):
+    for user in (homed, named, safe):
         await rows(admin, f"DROP USER {user}")
     await rows(admin, "DROP ALIAS live IF EXISTS FOR DATABASE")
     assert await warnings_of(admin, "CREATE ALIAS live FOR DATABASE blue") == []
