@@ -53,7 +53,7 @@ _FOR_BOTH = [
     "SET e = {k: e.k, <key>: $value}",
     "SET e = e {.k, .<other>}",
     "SET e = properties(e)",
-    "CALL apoc.cypher.doIt('SET e.<key> = 2', {e: e}) YIELD value",
+    "CALL apoc.cypher.doIt('SET e.<key> = 2 RETURN 1', {e: e}) YIELD value",
 ]
 WRITES = {
     "nodes": [
@@ -241,7 +241,7 @@ class Model:
         """True if a hidden key gets a computed null, or a value after it was read."""
         before, head = self.pruned(), text.partition(" RETURN ")[0]
         return "REMOVE" not in head and any(
-            key not in after[k].properties or ("doIt" not in head and _reads(head, key))
+            key not in after[k].properties or _reads(head, key)
             for k, key in assigned
             if k in self._initial and key not in before[k].properties
             if not allows(self._policy, "read", before[k].of, before[k].names, key)
