@@ -34,8 +34,8 @@ def test_the_table_its_download_and_the_history_show_floats(
         button(page, "Table as CSV").click()
     with Path(started.value.path()).open(encoding="utf-8-sig", newline="") as file:
         header, row = csv.reader(file)
-    assert header[6] == "c:float[]"
-    assert row[2:] == [*shown[:-1], "1.0;2.5", '{"x": 0.0}', "1.0"]
+    assert header[6:] == ["c:float[]", "d", "\"'1.0'\":json"]
+    assert row[2:] == [*shown[:-1], "1.0;2.5", '{"x": 0.0}', '"1.0"']
 
     page.get_by_role("cell").get_by_role("button", name="Pen").click()
     panel = page.get_by_label("Selected")
