@@ -26,7 +26,7 @@ OPERATORS = closures._BINARY | {
 
 
 def context(**limits):
-    functions = FunctionContext(0, Random(0), None)
+    functions = FunctionContext(0, Random(0), lambda _: bytes(32))
     return ExecutionContext(None, {}, functions, ResourceGovernor(), LimitConfig(**limits))
 
 
@@ -45,6 +45,7 @@ async def is_computed(table, name, *operands):
         return False
     function = OPERATORS.get(name) or FUNCTIONS[name].call
     first = [run.function_context] if name in FUNCTIONS and FUNCTIONS[name].needs_context else []
+    first = [run] if name in FUNCTIONS and FUNCTIONS[name].is_metered else first
     rows = zip(*(operand.values() for operand in operands), strict=True)
     for row, value in zip(rows, result.values(), strict=True):
         assert repr(value) == repr(function(*first, *row)), (name, row)

@@ -1,7 +1,5 @@
 """``apoc.text`` functions that search with a regular expression, by the rules of Java."""
 
-import re
-from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final
 
@@ -11,10 +9,9 @@ from cluster_core.cypher.functions.signatures import Meter
 from cluster_core.cypher.regex import jobs
 from cluster_core.cypher.regex.jobs import Job
 from cluster_core.cypher.regex.programs import REFUSAL_WORK, Program, program_of
+from cluster_core.cypher.regex.replacements import template_of
 
 __all__ = ["TABLE"]
-
-_REPLACEMENT: Final = re.compile(r"\\(.)|\$\{(\w+)\}|\$([0-9]{1,9})|([^\\$]+)|.", re.DOTALL)
 
 
 def _program(meter: Meter, pattern: str, asker: object) -> Program:
@@ -28,27 +25,12 @@ def _program(meter: Meter, pattern: str, asker: object) -> Program:
     return program
 
 
-def _template(replacement: str, program: Program) -> Iterator[str | int]:
-    """Yield the literal parts of a replacement, and the numbers of the groups that it names."""
-    for part in _REPLACEMENT.finditer(replacement):
-        escaped, name, digits, literal = part.groups()
-        if escaped or literal:
-            yield escaped or literal
-        elif name in program.names:
-            yield program.names[name]
-        elif digits and int(digits[0]) <= program.groups:
-            length = max(n for n in range(1, 10) if int(digits[:n]) <= program.groups)
-            yield from (int(digits[:length]), digits[length:])
-        else:
-            raise argument_error(f"`{part[0][:50]}` in the replacement names no group: escape it")
-
-
 def _replace(meter: Meter, text: str, pattern: str, replacement: str) -> Any:
     """As in Java, an invalid replacement is an error only if the pattern is found."""
     program = _program(meter, pattern, _replace)
     meter.charge(len(replacement))
     try:
-        template = tuple(_template(replacement, program))
+        template = template_of(replacement, program)
     except CypherError:
         if meter.matcher.run(Job(jobs.replace, pattern, text, (None,)), meter.charge) is None:
             raise

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.cypher.runtime.context import BatchTooLong
 from cluster_core.cypher.runtime.expressions import kernels
-from cluster_core.cypher.runtime.expressions.kernels import strings, text_slices, texts
+from cluster_core.cypher.runtime.expressions.kernels import patterns, strings, text_slices, texts
 from cluster_core.cypher.runtime.vectors import (
     Objects,
     Repeated,
@@ -128,6 +128,21 @@ async def test_regular_expressions_are_javas():
         values = Objects([*matching, *others, "", None, "\n", "ab"])
         computed += await is_computed(texts.TABLE, "=~", values, Scalar(pattern, len(values)))
     assert computed > len(CASES) // 2
+
+
+async def test_replacing_by_a_regular_expression_is_javas():
+    random, computed = Random(0), 0
+    searches = ["a+", "(a)|(b)", "a*", "^a", r"\Aa", r"a\z", r"\ba", "(?<x>.)a", r"\s+", "(?i)ab?"]
+    cases = [
+        *((it, random_texts(random)) for it in searches),
+        *((it[0], it[1] + it[2]) for it in CASES),
+    ]
+    for pattern, given in cases:
+        values = Objects([*given, "".join(filter(None, given)), "", None, "ab"])
+        for replacement in ("", "<$0>", r"\\1\$", "$1é$2", "${x}"):
+            others = constants([pattern, replacement], len(values))
+            computed += await is_computed(patterns.TABLE, "apoc.text.replace", values, *others)
+    assert computed > len(cases)
 
 
 @pytest.mark.parametrize(

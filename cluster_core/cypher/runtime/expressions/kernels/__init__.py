@@ -31,6 +31,7 @@ from cluster_core.cypher.runtime.expressions.kernels import (
     lists,
     mathematics,
     numbers,
+    patterns,
     predicates,
     strings,
     temporal_constructors,
@@ -54,6 +55,7 @@ _TABLES: Final = (
     temporals.TABLE,
     temporal_constructors.TABLE,
     texts.TABLE,
+    patterns.TABLE,
 )
 
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import reduce
 from itertools import repeat
 from types import NoneType
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -29,13 +29,24 @@ from cluster_core.cypher.runtime.vectors import (
 )
 from cluster_core.cypher.values import Datum
 
-__all__ = ["SLICE_BYTES", "TEXT_BYTES_MAX", "Declined", "TextCall", "is_text", "text_kernel"]
+__all__ = [
+    "SLICE_BYTES",
+    "TEXT_BYTES_MAX",
+    "Declined",
+    "TextCall",
+    "constant_text",
+    "is_text",
+    "making",
+    "text_kernel",
+    "texts_of",
+]
 
 SLICE_BYTES: Final = 256 << 10
 """The slowest kernels take about 2 ms for so much."""
 TEXT_BYTES_MAX: Final = 16 << 10
 """Longer strings are left to the closures, which check the limit on the size of a value."""
 
+_CONSTANT_CHARACTERS_MAX: Final = 1_000
 _ROW_BYTES: Final = 16
 """An offset and an index."""
 _BYTES_PER_WORK: Final = 256
@@ -55,6 +66,26 @@ def is_text(vector: Vector) -> bool:
     if type(vector) in (Scalar, Objects, Repeated):
         return set(map(type, vector.objects())) - {NoneType} == {str}
     return type(vector) in (Strings, Texts)
+
+
+def constant_text(vector: Vector) -> str:
+    """Return a short constant string, or else decline."""
+    if type(vector) is not Scalar or type(text := vector.value) is not str:
+        raise Declined
+    if len(text) > _CONSTANT_CHARACTERS_MAX:
+        raise Declined
+    text.encode()  # declines a lone surrogate
+    return text
+
+
+def texts_of(array: Any) -> Texts:
+    """Wrap an array of Arrow."""
+    return Texts(TextBuffer.of_arrow(array), np.arange(len(array)))
+
+
+def making(name: str, **options: Any) -> Callable[[TextBuffer], Vector]:
+    """Return a computation by one of Arrow's functions that gives strings."""
+    return lambda texts: texts_of(arrow.call(name, texts.as_arrow(), **options))
 
 
 def text_kernel(body: Callable[..., Awaitable[Vector]]) -> Callable[..., Awaitable[Vector | None]]:

@@ -30,8 +30,11 @@ from cluster_core.cypher.runtime.expressions.kernels.text_slices import (
     TEXT_BYTES_MAX,
     Declined,
     TextCall,
+    constant_text,
     is_text,
+    making,
     text_kernel,
+    texts_of,
 )
 from cluster_core.cypher.runtime.vectors import (
     Lists,
@@ -47,7 +50,6 @@ from cluster_core.cypher.values import Datum
 
 __all__ = ["TABLE"]
 
-_CONSTANT_CHARACTERS_MAX: Final = 1_000
 _ITEMS_MAX: Final = 1_000
 """The longest list for ``IN``, which Arrow hashes again for each slice."""
 _SCANNED_BYTES_MAX: Final = 16
@@ -67,27 +69,10 @@ _INTEGER_BYTES: Final = 64
 """Up to 20 characters in a buffer that doubles, an offset and an index."""
 
 
-def _constant(vector: Vector) -> str:
-    if type(vector) is not Scalar or type(text := vector.value) is not str:
-        raise Declined
-    if len(text) > _CONSTANT_CHARACTERS_MAX:
-        raise Declined
-    text.encode()  # declines a lone surrogate
-    return text
-
-
 def _natural(vector: Vector) -> int:
     if type(vector) is not Scalar or type(number := vector.value) is not int or number < 0:
         raise Declined
     return min(number, TEXT_BYTES_MAX)
-
-
-def _texts(array: Any) -> Texts:
-    return Texts(TextBuffer.of_arrow(array), np.arange(len(array)))
-
-
-def _making(name: str, **options: Any) -> Callable[[TextBuffer], Vector]:
-    return lambda texts: _texts(arrow.call(name, texts.as_arrow(), **options))
 
 
 def _measuring(name: str, **options: Any) -> Callable[..., Vector]:
@@ -111,7 +96,7 @@ async def _find(
 
     if type(part) is not Scalar:
         return await call.mapped([vector, part], pairwise, growth=_UPPER_GROWTH)
-    sought = _constant(part).encode()
+    sought = constant_text(part).encode()
     if holds is operator.contains and 0 < len(sought) <= _SCANNED_BYTES_MAX:
         return await call.mapped([vector], partial(_scanned, sought), growth=_SPLIT_GROWTH)
     return await call.mapped([vector], _measuring(name, pattern=sought))
@@ -130,7 +115,7 @@ def _scanned(sought: bytes, texts: TextBuffer) -> Vector:
 
 
 async def _match(call: TextCall, vector: Vector, pattern: Vector) -> Vector:
-    if (anchored := matching.anchored(text := _constant(pattern))) is None:
+    if (anchored := matching.anchored(text := constant_text(pattern))) is None:
         raise Declined
     await call.run.spend(matching.compiling_work(text))
     translation, instructions = anchored
@@ -163,24 +148,24 @@ async def _case(name: str, convert: Callable[[str], str], call: TextCall, vector
     def converted(texts: TextBuffer) -> Vector:
         array = arrow.call(name, texts.as_arrow())
         if texts.data.max(initial=0) < 0x80:
-            return _texts(array)
+            return texts_of(array)
         is_other = arrow.call("invert", arrow.call("string_is_ascii", array))
         others = list(map(convert, texts.decoded(arrow.numbers_in(is_other).nonzero()[0])))
         replacements = TextBuffer.of(others).as_arrow()
-        return _texts(arrow.call("replace_with_mask", array, is_other, replacements))
+        return texts_of(arrow.call("replace_with_mask", array, is_other, replacements))
 
     return await call.mapped([vector], converted, growth=_UPPER_GROWTH)
 
 
 async def _trim(name: str, call: TextCall, vector: Vector, given: Vector | None = None) -> Vector:
-    characters = WHITE_SPACE if given is None else _constant(given)
+    characters = WHITE_SPACE if given is None else constant_text(given)
     if len(characters) > FEW_MAX:
         raise Declined
-    return await call.mapped([vector], _making(name, characters=characters))
+    return await call.mapped([vector], making(name, characters=characters))
 
 
 async def _sliced(call: TextCall, vector: Vector, start: int, stop: int) -> Vector:
-    compute = _making("utf8_slice_codeunits", start=start, stop=stop)
+    compute = making("utf8_slice_codeunits", start=start, stop=stop)
     return await call.mapped([vector], compute)
 
 
@@ -204,19 +189,19 @@ async def _right(call: TextCall, vector: Vector, length: Vector) -> Vector:
 async def _replace(
     call: TextCall, vector: Vector, sought: Vector, given: Vector, *limit: Vector
 ) -> Vector:
-    old, new = _constant(sought).encode(), _constant(given).encode()
+    old, new = constant_text(sought).encode(), constant_text(given).encode()
     if limit or not old or (growth := 1 + len(new) // len(old)) > _REPLACED_GROWTH_MAX:
         raise Declined
-    compute = _making("replace_substring", pattern=old, replacement=new)
+    compute = making("replace_substring", pattern=old, replacement=new)
     return await call.mapped([vector], compute, growth=2 * growth)
 
 
 async def _split(call: TextCall, vector: Vector, by: Vector) -> Vector:
     def split(texts: TextBuffer) -> Vector:
         lists = arrow.call("split_pattern", texts.as_arrow(), pattern=separator)
-        return Lists.of(_texts(lists.values), np.diff(arrow.numbers_in(lists.offsets)))
+        return Lists.of(texts_of(lists.values), np.diff(arrow.numbers_in(lists.offsets)))
 
-    if not (separator := _constant(by)):
+    if not (separator := constant_text(by)):
         raise Declined
     result = await call.mapped([vector], split, growth=_SPLIT_GROWTH)
     if type(result) is Lists and _has_many_items(result, values_max(call.run)):
@@ -242,7 +227,7 @@ async def _concatenate(call: TextCall, left: Vector, right: Vector) -> Vector:
     def joined(one: TextBuffer, other: TextBuffer) -> Vector:
         nothing = TextBuffer.of([""]).as_arrow()[0]
         parts = one.as_arrow(), other.as_arrow(), nothing
-        return _texts(arrow.call("binary_join_element_wise", *parts))
+        return texts_of(arrow.call("binary_join_element_wise", *parts))
 
     return await call.mapped([left, right], joined)
 
