@@ -6,10 +6,10 @@ import string
 import unicodedata
 from collections import Counter
 from collections.abc import Callable, Iterator
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from itertools import groupby, pairwise
 from operator import ne
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote_plus, unquote_plus
 
 from cluster_core.cypher.errors import argument_error
@@ -32,6 +32,9 @@ _SPACES: Final = re.compile(r"\s+", re.ASCII)
 _DIGITS: Final = frozenset("0123456789")
 _BLANKS: Final = "".join(map(chr, range(0x21)))
 """What Java's ``trim`` removes: the space and the control characters before it."""
+_CELLS_PER_US: Final = 2_000
+"""Of the matrix of an edit distance, in the slowest case: strings of many different letters."""
+_SHORT_TEXT: Final = 32
 _UMLAUTS: Final = str.maketrans(dict(zip("äöüÄÖÜß", ("ae", "oe", "ue") * 2 + ("ss",), strict=True)))
 
 
@@ -40,7 +43,8 @@ def _by_character(signature: str, body: Callable[..., Datum], description: str) 
 
     @wraps(body)
     def metered(meter: Meter, *arguments: Datum) -> Datum:
-        meter.charge(sum(len(it) for it in arguments if type(it) is str) // 2)
+        if (length := sum(map(len, filter(str.__instancecheck__, arguments)))) > _SHORT_TEXT:
+            meter.charge(length // 2)
         return bounded(body(*arguments))
 
     return apoc(f"text.{signature}", metered, description, is_metered=True)
@@ -149,15 +153,18 @@ def _slug(text: str, delimiter: str = "-") -> str:
     return _join(["".join(run) if is_word else delimiter for is_word, run in runs], "")
 
 
+@cache
+def _levenshtein() -> Any:
+    from rapidfuzz.distance import Levenshtein
+
+    return Levenshtein.distance
+
+
 def _distance(meter: Meter, first: str, second: str) -> int:
-    meter.charge((len(first) + 1) * (len(second) + 1) // 3)
-    previous = list(range(len(second) + 1))
-    for row, one in enumerate(first, 1):
-        current = [row]
-        for diagonal, above, other in zip(previous, previous[1:], second, strict=False):
-            current.append(min(diagonal + (one != other), above + 1, current[-1] + 1))
-        previous = current
-    return previous[-1]
+    if work := len(first) * len(second) // _CELLS_PER_US:
+        meter.charge(work)
+    distance: int = _levenshtein()(first, second)
+    return distance
 
 
 def _similarity(meter: Meter, first: str, second: str) -> float:

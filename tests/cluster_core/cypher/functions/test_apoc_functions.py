@@ -279,7 +279,7 @@ async def test_functions_load_the_elements_that_they_read(town):
         ("text.join(apoc.coll.fill('', 10000), apoc.text.repeat('a', 100000))", TooLarge),
         ("text.replace(apoc.text.repeat('a', 99), 'a', apoc.text.repeat('$0', 900000))", TooLarge),
         ("text.split(apoc.text.repeat('a', 100000), 'a*b|a')", TooLarge),
-        ("text.distance(apoc.text.repeat('a', 9000), apoc.text.repeat('b', 9000))", TooLarge),
+        ("text.distance(apoc.text.repeat('a', 90000), apoc.text.repeat('b', 90000))", TooLarge),
     ],
 )
 async def test_bad_or_excessive_arguments_are_refused(town, call, error, short_regex_limits):
