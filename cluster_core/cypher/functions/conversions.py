@@ -13,7 +13,6 @@ from typing import Final
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.semantics.arithmetic import text_of
-from cluster_core.cypher.semantics.sizes import bounded
 from cluster_core.cypher.semantics.type_specs import type_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
@@ -74,7 +73,7 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
                 f"write [x IN list | {name}OrNull(x)]"
             )
             raise TooLarge(message, limit=_ITEMS_MAX)
-        return bounded(list(map(or_null, items)))
+        return list(map(or_null, items))
 
     yield strict
     yield Function(f"{name}OrNull", (Kind.ANY,), gives, body=or_null)

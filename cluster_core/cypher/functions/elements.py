@@ -72,5 +72,11 @@ TABLE: Final = (
     Function("endNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.target),
     Function("nodes", (Kind.PATH,), Kind.LIST, body=lambda path: path.nodes),
     Function("relationships", (Kind.PATH,), Kind.LIST, body=lambda path: path.relationships),
-    Function("length", (Kind.PATH,), Kind.INTEGER, body=lambda path: len(path.relationships)),
+    Function(
+        "length",
+        (Kind.PATH,),
+        Kind.INTEGER,
+        body=lambda path: len(path.relationships),
+        is_constant_time=True,
+    ),
 )

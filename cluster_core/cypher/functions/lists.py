@@ -1,7 +1,7 @@
 """List functions, and the null-handling functions ``coalesce`` and ``nullIf``."""
 
 from collections.abc import Callable
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error
@@ -56,20 +56,23 @@ class _OfItems(Function):
 
 
 _SEQUENCE: Final = Kind.LIST | Kind.STRING
+_constant_time: Final = partial(Function, is_constant_time=True)
 
 TABLE: Final = (
-    Function("size", (_SEQUENCE | Kind.BYTES,), Kind.INTEGER, body=len),
-    Function("cardinality", (Kind.LIST | Kind.MAP | Kind.PATH,), Kind.INTEGER, body=_cardinality),
-    Function("isEmpty", (_SEQUENCE | Kind.MAP,), Kind.BOOLEAN, body=lambda it: not it),
+    _constant_time("size", (_SEQUENCE | Kind.BYTES,), Kind.INTEGER, body=len),
+    _constant_time(
+        "cardinality", (Kind.LIST | Kind.MAP | Kind.PATH,), Kind.INTEGER, body=_cardinality
+    ),
+    _constant_time("isEmpty", (_SEQUENCE | Kind.MAP,), Kind.BOOLEAN, body=lambda it: not it),
     Function("reverse", (_SEQUENCE,), _SEQUENCE, body=lambda it: it[::-1]),
-    Function(
+    _constant_time(
         "head",
         (Kind.LIST,),
         Kind.ANY,
         body=lambda items: items[0] if items else None,
         argument_names=("list",),
     ),
-    Function(
+    _constant_time(
         "last",
         (Kind.LIST,),
         Kind.ANY,

@@ -13,7 +13,7 @@ from cluster_core.cypher.functions import apoc
 from cluster_core.cypher.functions.apoc.declaration import items_of
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.semantics.comparison import equal, sort_key
-from cluster_core.cypher.semantics.sizes import bounded, character_bytes, require_room
+from cluster_core.cypher.semantics.sizes import character_bytes, require_room
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
@@ -43,7 +43,7 @@ def _insert(items: list[Datum] | None, index: int | None, value: Datum) -> list[
     if items is None or index is None:
         return None
     _require_index(index, items, len(items))
-    return bounded([*items[:index], value, *items[index:]])
+    return [*items[:index], value, *items[index:]]
 
 
 def _remove(items: list[Datum], index: int) -> list[Datum]:

@@ -1,11 +1,12 @@
 """Function signatures, argument checking, and the interfaces of functions and aggregates."""
 
 import inspect
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from json import dumps
-from typing import Protocol
+from types import NoneType
+from typing import Final, Protocol
 
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.activity import DATABASE
@@ -13,9 +14,11 @@ from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.semantics.coercion import coerced
+from cluster_core.cypher.semantics.comparison import Members
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
 __all__ = [
+    "TEMPORAL_WORK",
     "Accumulator",
     "Aggregate",
     "Function",
@@ -25,6 +28,9 @@ __all__ = [
     "defaults_of",
     "literals",
 ]
+
+TEMPORAL_WORK: Final = 30
+"""The microseconds that making a temporal value may take."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +61,10 @@ class Meter(Protocol):
 
     def charge(self, work: int) -> None:
         """Count microseconds of work that is about to be done. Raises TooLarge."""
+        ...
+
+    def members_of(self, items: list[Datum], asker: object) -> Members | None:
+        """Return ``items`` as a set, if that pays because the calls of ``asker`` repeat them."""
         ...
 
     async def resumed[T](self, compute: Callable[[], T]) -> T:
@@ -114,19 +124,42 @@ def literals(values: Iterable[Datum]) -> tuple[str, ...]:
 @dataclass(frozen=True, kw_only=True)
 class Function(Signature):
     body: Callable[..., Datum]
-    """The implementation. It receives only the accepted types. An INTEGER or FLOAT is converted."""
+    """The implementation. It receives only the accepted types. An INTEGER or FLOAT is converted.
+
+    The caller checks the size of a list or map that it returns. The body checks that of a string,
+    and calls ``require_room`` before it builds anything much larger than its arguments.
+    """
     takes_null: bool = False
     """If False, the result is null when any argument is null."""
     needs_context: bool = False
     """The body takes a :class:`FunctionContext` before ``takes``, so its result is not constant."""
     is_metered: bool = False
     """The body takes a :class:`Meter` before ``takes``. It cannot also need the context."""
+    is_constant_time: bool = False
+    """The size of the arguments does not matter, and it builds no large value."""
     random: bool = False
     """Two calls in one statement can return different values."""
     is_guard: bool = False
     """It is called for the error that it may raise, so a plan must not avoid the call."""
     reads_records: bool = False
     """The body reads an argument's labels, properties or CID, and so may raise ``NotLoaded``."""
+
+    @cached_property
+    def work(self) -> int:
+        """About the microseconds of a call with small arguments."""
+        return TEMPORAL_WORK if self.gives in Kind.TEMPORAL else 1
+
+    @cached_property
+    def _types(self) -> list[set[type]]:
+        """For each argument, the types that the body takes."""
+        unwanted = set() if self.takes_null else {NoneType}
+        return [
+            {it for it, kind in KINDS.items() if kind & taken} - unwanted for taken in self.takes
+        ]
+
+    def call_for(self, types: Sequence[set[type]]) -> Callable[..., Datum]:
+        """Like :attr:`call`, given the types of each argument. It omits needless checks."""
+        return self.body if all(map(set.issubset, types, self._types)) else self.call
 
     @cached_property
     def call(self) -> Callable[..., Datum]:
@@ -136,13 +169,13 @@ class Function(Signature):
             assert takes_null
             assert self.takes == (Kind.ANY,)
             return body
-        types = [{each for each, kind in KINDS.items() if kind & taken} for taken in self.takes]
+        types = self._types
 
         def checked(*arguments: Datum) -> Datum:
             for index, value in enumerate(arguments[first:]):
-                if value is None and not takes_null:
-                    return None
                 if type(value) not in types[index]:
+                    if value is None:
+                        return None
                     wanted = self.takes[index]
                     number = coerced(value, wanted) if wanted in Kind.NUMBER else value
                     if number is value:

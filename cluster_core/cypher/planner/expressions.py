@@ -28,6 +28,7 @@ from cluster_core.cypher.runtime.expressions.closures import (
     label_test,
     reader_of,
 )
+from cluster_core.cypher.runtime.expressions.column_calls import ColumnCall
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator, Plain
 from cluster_core.cypher.runtime.expressions.similarity import Argument, VectorSimilarity
 from cluster_core.cypher.runtime.operators.procedure_calls import BatchedFunction
@@ -215,11 +216,13 @@ def _on_columns(expression: Expression, parts: dict[int, Evaluator]) -> Evaluato
         return vectorized.MapLiteral(*common, expression.keys)
     if isinstance(expression, expressions.HasLabels):
         return vectorized.LabelTest(*common, label_test(expression.labels))
-    if isinstance(expression, expressions.Call) and expression.name in BY_FUNCTION:
+    if not isinstance(expression, expressions.Call):
+        return vectorized.Operation(*common)
+    call = ColumnCall(*common, FUNCTIONS[expression.name])
+    if expression.name in BY_FUNCTION:
         one, other = (_argument(it, parts[id(it)]) for it in expression.arguments)
-        general = vectorized.Operation(*common)
-        return VectorSimilarity(BY_FUNCTION[expression.name], (one, other), general)
-    return vectorized.Operation(*common)
+        return VectorSimilarity(BY_FUNCTION[expression.name], (one, other), call)
+    return call
 
 
 def _argument(expression: Expression, evaluator: Evaluator) -> Argument:

@@ -23,7 +23,7 @@ from cluster_core.cypher.functions import FunctionContext
 from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
 from cluster_core.cypher.regex.jobs import Job
 from cluster_core.cypher.regex.matcher import Matcher, SlowMatch
-from cluster_core.cypher.semantics.comparison import equivalence_key
+from cluster_core.cypher.semantics.comparison import Members
 from cluster_core.cypher.semantics.sizes import (
     ITEM_BYTES,
     WEIGHED_BYTES_PER_US,
@@ -67,6 +67,9 @@ _PARAMETER_ROWS_MAX: Final = 50_000
 _VECTOR_SHARE: Final = 16
 """The values of one vector may take one in so many bytes of the statement's memory."""
 _SPARE_SHARE: Final = 8
+_SHORT_LIST: Final = 16
+_LARGE_BYTES: Final = 1_024
+_LARGE_MAX: Final = 8
 WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
 
 
@@ -101,11 +104,19 @@ class ResourceUsage:
     """In the statement's totals, whose key is None: the answers to its sharded searches."""
 
 
+class _Weighed(NamedTuple):
+    value: Datum
+    """Kept alive, so that no other gets its ``id()``."""
+    length: int
+    """An operator's own list may still grow."""
+    size_bytes: int
+
+
 @dataclass(slots=True)
 class _Seen:
     items: list[Datum]
     size_bytes: int
-    members: frozenset[Hashable] | None = None
+    members: Members | None = None
 
 
 class ExecutionContext:
@@ -158,6 +169,8 @@ class ExecutionContext:
         self.profile: dict[object, ResourceUsage] | None = None
         self.row_loops = 0
         """The number of times that a closure was evaluated for several rows."""
+        self._large: dict[int, _Weighed] = {}
+        """The last large values by their ``id()``."""
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """The last pattern used by each ``=~``."""
@@ -272,9 +285,19 @@ class ExecutionContext:
         finally:
             self.kept_bytes -= held
 
+    def weigh(self, value: Datum) -> int:
+        """Return the weight of ``value``. A large one that many rows share is weighed once."""
+        if (known := self._large.get(id(value))) is not None and known.length == len(value):
+            return known.size_bytes
+        if (size := weight(value)) > _LARGE_BYTES:
+            if len(self._large) == _LARGE_MAX:
+                self._large.clear()
+            self._large[id(value)] = _Weighed(value, len(value), size)
+        return size
+
     def handle(self, value: Datum) -> int:
         """Charge for one pass over ``value``, and return its weight. Raises TooLarge."""
-        size = weight(value)
+        size = self.weigh(value)
         self.charge(size // _BYTES_PER_WORK + (type(value) is not str))
         return size
 
@@ -294,16 +317,18 @@ class ExecutionContext:
             raise TooLarge.beyond("cypher_value_bytes_max", most, detail)
         self.scheduler.count(work)
 
-    def members_of(self, items: list[Datum], asker: object) -> frozenset[Hashable] | None:
-        """Return ``items`` as a set of keys if ``asker`` passed the same list last time."""
+    def members_of(self, items: list[Datum], asker: object) -> Members | None:
+        """Return ``items`` as a set if they are many, and ``asker`` passed them last time too."""
+        if len(items) <= _SHORT_LIST:
+            return None
         seen = self._lists.get(asker)
         if seen is None or seen.items is not items:
             self._lists[asker] = _Seen(items, size := 2 * self.handle(items))
             self.take(kept=size - (0 if seen is None else seen.size_bytes))
             return None
         if seen.members is None:
-            self.charge(len(items) // 4)
-            seen.members = frozenset(map(equivalence_key, items))
+            self.charge(len(items) // 4 + (seen.size_bytes // 2 - ITEM_BYTES * len(items)) // 128)
+            seen.members = Members(items)
         return seen.members
 
     def take(self, *, kept: int = 0, passing: int = 0) -> None:

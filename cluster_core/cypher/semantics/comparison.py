@@ -11,7 +11,7 @@ In all four, 1 is the same as 1.0. Unlike in Python, it is not the same as true.
 """
 
 import operator
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from itertools import compress
 from types import NoneType
 from typing import Any, Final
@@ -30,14 +30,17 @@ from cluster_core.graph.model.values import Link
 
 __all__ = [
     "BY_OPERATOR",
+    "Members",
     "equal",
     "equivalence_key",
+    "equivalence_keys",
     "greater",
     "greater_or_equal",
     "is_in",
     "less",
     "less_or_equal",
     "sort_key",
+    "sorted_values",
     "unequal",
 ]
 
@@ -185,6 +188,27 @@ def equivalence_key(value: Datum) -> Hashable:
     return _NAN if kind is float and value != value else value  # noqa: PLR0124
 
 
+def equivalence_keys(values: Sequence[Datum]) -> Sequence[Hashable]:
+    """Return the :func:`equivalence_key` of each value."""
+    return values if _OWN_KEY.issuperset(map(type, values)) else [*map(equivalence_key, values)]
+
+
+class Members:
+    """A list as a hash set, for many searches."""
+
+    def __init__(self, items: list[Datum]) -> None:
+        self.keys: Final = frozenset(equivalence_keys(items))
+        self._partly_null = [it for it in items if type(it) in (list, dict) and not equal(it, it)]
+
+    def has(self, value: Datum) -> bool | None:
+        """``IN``, for a value that equals itself."""
+        if equivalence_key(value) in self.keys:
+            return True
+        if None in self.keys:
+            return None
+        return is_in(value, self._partly_null) if self._partly_null else False
+
+
 # Orderability
 
 _END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 16, 17
@@ -220,6 +244,12 @@ def sort_key(value: Datum) -> tuple[Any, ...]:
         return tuple(_flattened(value, []))
     rank, key = _SORTED_BY[kind]
     return rank, key(value)
+
+
+def sorted_values(values: Sequence[Datum]) -> list[Datum]:
+    """Sort as ``ORDER BY`` does. Strings alone, or integers alone, need no keys."""
+    is_plain = set(map(type, values)) in ({str}, {int})
+    return sorted(values, key=None if is_plain else sort_key)
 
 
 def _flattened(value: Datum, key: list[Any]) -> list[Any]:

@@ -5,17 +5,17 @@ sixty times. A list that contains another list twice takes no extra memory, but 
 to compare or send. The *weight* of a value is therefore its size as if nothing in it were shared.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Mapping, Set
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
-from itertools import chain, filterfalse, repeat
+from itertools import chain, compress, filterfalse, repeat
 from operator import add
 from typing import Final
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
-from cluster_core.graph.model.float_lists import is_vector
+from cluster_core.graph.model.float_lists import PACKED_ITEMS_MIN, is_vector
 
 __all__ = [
     "DEPTH_MAX",
@@ -25,6 +25,7 @@ __all__ = [
     "bounded",
     "character_bytes",
     "limiting_values",
+    "limiting_values_to",
     "property_text_bytes",
     "require_room",
     "scalars_weight",
@@ -44,20 +45,21 @@ DEPTH_MAX: Final = 64
 """Maximum nesting depth of lists and maps, which are traversed recursively."""
 
 _FLAT_ENTRIES_MAX: Final = 32
+_CHARACTER_BYTES_MAX: Final = 4
 _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
 _WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
 """The size of a non-ASCII string object without its characters and their terminator."""
 
 
-@contextmanager
-def limiting_values(limits: LimitConfig) -> Iterator[None]:
+def limiting_values(limits: LimitConfig) -> AbstractContextManager[object]:
     """Apply ``cypher_value_bytes_max`` to the block, and to the tasks that it starts."""
-    token = _bytes_max.set(limits.cypher_value_bytes_max)
-    try:
-        yield
-    finally:
-        _bytes_max.reset(token)
+    return _bytes_max.set(limits.cypher_value_bytes_max)
+
+
+def limiting_values_to(size_bytes: int) -> AbstractContextManager[object]:
+    """Lower the limit for the block."""
+    return _bytes_max.set(min(size_bytes, _bytes_max.get()))
 
 
 def require_room(size_bytes: int) -> None:
@@ -120,7 +122,8 @@ def _are_numbers(items: list[Datum]) -> bool:
 
 def bounded[T](value: T) -> T:
     """Return ``value``, or raise TooLarge if it is too large or too deeply nested."""
-    require_room(weight(value) - ITEM_BYTES)
+    if type(value) is not str or _CHARACTER_BYTES_MAX * len(value) > _bytes_max.get():
+        require_room(weight(value) - ITEM_BYTES)
     return value
 
 
@@ -142,18 +145,17 @@ def weight(value: Datum) -> int:
     for _ in range(DEPTH_MAX):
         total += ITEM_BYTES * sum(map(len, level))
         require_room(total)
-        level = [each for each in level if type(each) is not list or not is_vector(each)]
-        items = list(chain.from_iterable(map(_contents, level)))
+        items = _contents(level)
         kinds = set(map(type, items))
         if not kinds.isdisjoint(_TEXTS):
-            texts = items if kinds <= _TEXTS else (each for each in items if type(each) in _TEXTS)
+            texts = items if kinds <= _TEXTS else _of_types(items, _TEXTS)
             total += sum(map(len, texts))
             require_room(total)  # first, because measuring the widths copies the strings
-            total += _widening_bytes(items)
+            total += _widening_bytes(texts)
             require_room(total)
         if kinds.isdisjoint(_NESTING):
             return total
-        level = [each for each in items if type(each) in _NESTING]
+        level = items if kinds <= _NESTING else _of_types(items, _NESTING)
         total += INNER_BYTES * len(level)
     detail = f"lists and maps may be nested at most {DEPTH_MAX} deep: flatten the value"
     raise TooLarge(detail, limit=DEPTH_MAX)
@@ -194,7 +196,13 @@ def _flat_list_weight(items: list[Datum]) -> int:
     return total
 
 
-def _contents(value: Datum) -> Iterable[Datum]:
-    if type(value) is list:
-        return value
-    return chain(value, value.values()) if type(value) is dict else ()
+def _of_types(values: list[Datum], types: Set[type]) -> list[Datum]:
+    return list(compress(values, map(types.__contains__, map(type, values))))
+
+
+def _contents(level: list[Datum]) -> list[Datum]:
+    """Return the items, keys and values of lists and maps. An embedding has only numbers."""
+    lists, maps = _of_types(level, {list}), _of_types(level, {dict})
+    if max(map(len, lists), default=0) >= PACKED_ITEMS_MIN:
+        lists = list(filterfalse(is_vector, lists))
+    return list(chain.from_iterable(chain(lists, maps, map(dict.values, maps))))

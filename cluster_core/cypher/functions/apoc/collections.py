@@ -6,9 +6,10 @@ operation with a null list returns the other list as it is.
 
 import math
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Sequence
 from functools import partial
-from itertools import accumulate, chain, dropwhile, groupby, repeat
+from itertools import accumulate, chain, compress, dropwhile, groupby, repeat
+from operator import not_
 from typing import Final
 
 from cluster_core.common.floats import plain_sum
@@ -16,8 +17,15 @@ from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of
 from cluster_core.cypher.functions.signatures import FunctionContext, Meter
 from cluster_core.cypher.semantics.arithmetic import add, integer, text_of
-from cluster_core.cypher.semantics.comparison import equivalence_key, greater, less, sort_key
-from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.semantics.comparison import (
+    equivalence_key,
+    equivalence_keys,
+    greater,
+    less,
+    sort_key,
+    sorted_values,
+)
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
 from cluster_core.graph.model.temporal import Temporal
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
@@ -30,31 +38,33 @@ _SORT_WORK: Final = 2
 _PRINTABLE: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
 
 
-def _keys(items: Iterable[Datum] | None) -> list[Hashable]:
-    return list(map(equivalence_key, items or ()))
+def _keys(items: _List | None) -> Sequence[Hashable]:
+    return equivalence_keys(items or ())
 
 
-def distinct(items: Iterable[Datum]) -> _List:
+def distinct(items: _List) -> _List:
     """Return the first of each group of equivalent items."""
+    if (keys := equivalence_keys(items)) is items:
+        return list(dict.fromkeys(items))
     first: dict[Hashable, Datum] = {}
-    for item in items:
-        first.setdefault(equivalence_key(item), item)
+    for key, item in zip(keys, items, strict=True):
+        first.setdefault(key, item)
     return list(first.values())
 
 
 def _selected(items: _List | None, others: _List | None, *, inside: bool) -> _List:
-    keys = set(_keys(others))
-    return [it for it in items or () if (equivalence_key(it) in keys) is inside]
+    found = map(set(_keys(others)).__contains__, _keys(items))
+    return list(compress(items or (), found if inside else map(not_, found)))
 
 
 def _concatenated(first: _List | None, second: _List | None) -> _List | None:
-    return second if first is None else bounded(first + (second or []))
+    return second if first is None else first + (second or [])
 
 
 def _union(first: _List | None, second: _List | None) -> _List | None:
     if first is None or second is None:
         return _concatenated(first, second)
-    return distinct(bounded(first + second))
+    return distinct(first + second)
 
 
 def _subtract(first: _List | None, second: _List | None) -> _List | None:
@@ -72,6 +82,13 @@ def _index_of(items: _List | None, value: Datum) -> int:
     return keys.index(key) if value is not None and key in keys else -1
 
 
+def _contains(meter: Meter, items: _List | None, value: Datum) -> bool:
+    members = meter.members_of(items or [], _contains)
+    return value is not None and equivalence_key(value) in (
+        members.keys if members else _keys(items)
+    )
+
+
 def _contains_all(items: _List | None, values: _List | None) -> bool:
     if not items or values is None:
         return False
@@ -84,11 +101,11 @@ def _is_permutation(first: _List | None, second: _List | None) -> bool:
 
 def _duplicates(items: _List | None) -> _List:
     """They are in the order of their second occurrence."""
-    counts: Counter[Hashable] = Counter()
+    counts: dict[Hashable, int] = {}
     repeated = []
-    for item in items or ():
-        counts[key := equivalence_key(item)] += 1
-        if counts[key] == 2:
+    for key, item in zip(_keys(items), items or (), strict=True):
+        count = counts[key] = counts.get(key, 0) + 1
+        if count == 2:
             repeated.append(item)
     return repeated
 
@@ -99,17 +116,22 @@ def _without_repeats(items: _List) -> _List:
 
 
 def _frequencies(items: _List | None) -> list[tuple[Datum, int]]:
-    return list(zip(distinct(items or ()), Counter(_keys(items)).values(), strict=True))
+    return list(zip(distinct(items or []), Counter(_keys(items)).values(), strict=True))
 
 
 def _frequency_map(meter: Meter, items: _List | None) -> dict[str, int]:
-    counts: Counter[str] = Counter()
+    counts: dict[str, int] = {}
     for item in items or ():
-        if item is not None and not kind_of(item) & _PRINTABLE:
-            raise type_error(f"{kind_of(item)} cannot be a key")
-        meter.charge(5 if isinstance(item, Temporal) else 0)
-        counts["NO_VALUE" if item is None else text_of(item)] += 1
-    return dict(counts)
+        key = item if type(item) is str else _spelled(meter, item)
+        counts[key] = counts.get(key, 0) + 1
+    return counts
+
+
+def _spelled(meter: Meter, item: Datum) -> str:
+    if item is not None and not kind_of(item) & _PRINTABLE:
+        raise type_error(f"{kind_of(item)} cannot be a key")
+    meter.charge(5 if isinstance(item, Temporal) else 0)
+    return "NO_VALUE" if item is None else text_of(item)
 
 
 def _sum(items: _List) -> float | None:
@@ -139,7 +161,7 @@ def _extreme(beats: Callable[[Datum, Datum], bool | None], items: _List) -> Datu
 
 def _sort(meter: Meter, items: _List | None) -> _List:
     meter.charge(_SORT_WORK * len(items or ()))
-    return sorted(items or (), key=sort_key)
+    return sorted_values(items or ())
 
 
 def _sort_multi(
@@ -177,26 +199,26 @@ def _partition(items: _List | None, size: int) -> _List:
         return []
     if size < 1:
         raise argument_error("the size of a partition must be at least 1", "NumberOutOfRange")
-    return bounded([items[begin : begin + size] for begin in range(0, len(items), size)])
+    return [items[begin : begin + size] for begin in range(0, len(items), size)]
 
 
 def _zip(first: _List, second: _List) -> _List:
     if not second:
         return []
     require_room(6 * ITEM_BYTES * len(first))
-    return bounded(list(map(list, zip(first, chain(second, repeat(None)), strict=False))))
+    return list(map(list, zip(first, chain(second, repeat(None)), strict=False)))
 
 
 def _set(items: _List | None, index: int | None, value: Datum) -> _List | None:
     if items is None or index is None or value is None or not 0 <= index < len(items):
         return items
-    return bounded([*items[:index], value, *items[index + 1 :]])
+    return [*items[:index], value, *items[index + 1 :]]
 
 
 def _insert_all(items: _List | None, index: int | None, values: _List | None) -> _List | None:
     if items is None or index is None or not values or not 0 <= index <= len(items):
         return items
-    return bounded([*items[:index], *values, *items[index:]])
+    return [*items[:index], *values, *items[index:]]
 
 
 def _remove(items: _List, index: int, length: int = 1) -> _List:
@@ -256,8 +278,9 @@ TABLE: Final = (
     ),
     _with_null(
         "coll.contains(coll LIST, value ANY) BOOLEAN",
-        lambda items, value: _index_of(items, value) >= 0,
+        _contains,
         "Tests for an item.",
+        is_metered=True,
     ),
     _with_null(
         "coll.containsAll(coll1 LIST, coll2 LIST) BOOLEAN",
@@ -287,7 +310,7 @@ TABLE: Final = (
     ),
     _with_null(
         "coll.frequencies(coll LIST) LIST",
-        lambda items: bounded([{"item": it, "count": n} for it, n in _frequencies(items)]),
+        lambda items: [{"item": it, "count": n} for it, n in _frequencies(items)],
         "Returns each distinct item with its count.",
     ),
     _with_null(

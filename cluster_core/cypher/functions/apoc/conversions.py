@@ -115,7 +115,7 @@ def _from_json(wanted: type, meter: Meter, text: str, path: Datum = "", _: Datum
 
 
 def _to_map(value: Datum) -> Datum:
-    return entries_of(value) if isinstance(value, Element | dict) else None
+    return entries_of(value) if isinstance(value, (dict, Element)) else None
 
 
 def _properties(value: Datum, keys: Datum = None) -> Datum:
@@ -168,6 +168,7 @@ TABLE: Final = (
         "any.property(object ANY, key STRING) ANY",
         lambda value, key: (_to_map(value) or {}).get(key),
         "Returns a property of a map, a node or a relationship.",
+        is_constant_time=True,
     ),
     _with_null(
         "any.properties(object ANY, keys LIST?) MAP",

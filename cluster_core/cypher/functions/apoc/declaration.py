@@ -5,6 +5,7 @@ from collections.abc import Callable
 from functools import reduce
 from itertools import compress
 from operator import or_
+from types import NoneType
 from typing import Final
 
 from cluster_core.cypher.errors import type_error
@@ -51,7 +52,7 @@ def apoc(signature: str, body: Callable[..., Datum], description: str, **flags: 
 
 def _propagating_null(body: Callable[..., Datum], is_strict: list[bool]) -> Callable[..., Datum]:
     def call(*arguments: Datum) -> Datum:
-        has_null = any(value is None for value in compress(arguments, is_strict))
+        has_null = NoneType in map(type, compress(arguments, is_strict))
         return None if has_null else body(*arguments)
 
     return call
@@ -63,11 +64,13 @@ def _kind(text: str) -> Kind:
 
 def entries_of(value: Datum) -> dict[str, Datum]:
     """Return a map, or the properties of an element. Null is the empty map."""
+    if type(value) is dict:
+        return value
     if isinstance(value, Element):
         return value.current_properties()
-    if value is not None and type(value) is not dict:
+    if value is not None:
         raise type_error(f"expected a map, not {kind_of(value)}")
-    return value or {}
+    return {}
 
 
 def items_of(items: Datum, *types: type) -> list[Datum]:

@@ -10,8 +10,8 @@ from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, items_of, to_boolean
 from cluster_core.cypher.functions.signatures import Meter
 from cluster_core.cypher.semantics.arithmetic import text_of
-from cluster_core.cypher.semantics.comparison import equivalence_key
-from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.semantics.comparison import equivalence_key, equivalence_keys
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room
 from cluster_core.cypher.values import Datum, Element, Kind, kind_of
 from cluster_core.graph.model.temporal import Temporal
 
@@ -23,6 +23,8 @@ _KEY_KINDS: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
 
 
 def _key(value: Datum) -> str:
+    if type(value) is str:
+        return value
     if value is None or not kind_of(value) & _KEY_KINDS:
         raise type_error(f"{'null' if value is None else kind_of(value)} cannot be a key")
     return str(value) if isinstance(value, Temporal) else text_of(value)
@@ -31,7 +33,7 @@ def _key(value: Datum) -> str:
 def _from_lists(keys: _List | None, values: _List | None) -> _Map:
     if len(keys or ()) != len(values or ()):
         raise argument_error("the lists of keys and values must have the same length")
-    return bounded(dict(zip(map(_key, keys or ()), values or (), strict=True)))
+    return dict(zip(map(_key, keys or ()), values or (), strict=True))
 
 
 def _from_pairs(pairs: _List | None) -> _Map:
@@ -44,11 +46,18 @@ def _from_values(values: _List | None) -> _Map:
     if len(items) % 2:
         raise argument_error("the list must have a value for each key")
     pairs = zip(items[::2], items[1::2], strict=True)
-    return bounded({_key(key): value for key, value in pairs if key is not None})
+    return {_key(key): value for key, value in pairs if key is not None}
 
 
 def _merged(*maps: Datum) -> _Map:
-    return bounded({key: value for it in maps for key, value in entries_of(it).items()})
+    merged: _Map = {}
+    for given in maps:
+        merged |= entries_of(given)
+    return merged
+
+
+def _set_key(given: Datum, key: str | None, value: Datum) -> _Map:
+    return entries_of(given) | ({} if key is None else {key: value})
 
 
 def _merge_list(meter: Meter, maps: _List | None) -> _Map:
@@ -58,8 +67,11 @@ def _merge_list(meter: Meter, maps: _List | None) -> _Map:
 
 def _remove_keys(given: Datum, keys: _List, config: Datum = None) -> _Map:
     removed = set(items_of(keys, str, NoneType))
-    kept = {key: value for key, value in entries_of(given).items() if key not in removed}
-    return _pruned(kept, removed) if to_boolean(entries_of(config).get("recursive")) else kept
+    kept = entries_of(given).copy()
+    for key in removed:
+        kept.pop(key, None)
+    is_recursive = config is not None and to_boolean(entries_of(config).get("recursive"))
+    return _pruned(kept, removed) if is_recursive else kept
 
 
 def _pruned(entries: _Map, removed: set[str]) -> _Map:
@@ -77,28 +89,27 @@ def _pruned(entries: _Map, removed: set[str]) -> _Map:
 
 def _clean(given: Datum, keys: _List, values: _List) -> _Map:
     """A string among ``values`` also removes the number or boolean that it spells."""
-    unwanted = {None, *map(equivalence_key, values)}
+    unwanted = {None, *equivalence_keys(values)}
+    has_texts = str in map(type, values)
     return {
         key: value
         for key, value in _remove_keys(given, keys).items()
         if equivalence_key(value) not in unwanted
-        and not (type(value) in (int, float, bool) and text_of(value) in unwanted)
+        and not (has_texts and type(value) in (int, float, bool) and text_of(value) in unwanted)
     }
 
 
-def _mget(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = True) -> _List:
-    entries, found = entries_of(given), []
-    padded = chain(defaults or (), repeat(None))
-    for key, default in zip(items_of(keys, str, NoneType), padded, strict=False):
-        if fail and default is None and key not in entries:
-            name = "null" if key is None else key[:100]
-            raise argument_error(f"the map has no key `{name}`, and there is no default")
-        found.append(entries.get(key, default))
-    return bounded(found)
-
-
 def _get(given: Datum, key: Datum, default: Datum = None, fail: Datum = True) -> Datum:
-    return _mget(given, [key], [default], fail)[0]
+    entries = entries_of(given)
+    if fail and default is None and key not in entries:
+        name = "null" if key is None else key[:100]
+        raise argument_error(f"the map has no key `{name}`, and there is no default")
+    return entries.get(key, default)
+
+
+def _mget(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = True) -> _List:
+    entries, padded = entries_of(given), chain(defaults or (), repeat(None))
+    return list(map(_get, repeat(entries), items_of(keys, str, NoneType), padded, repeat(fail)))
 
 
 def _submap(given: Datum, keys: Datum, defaults: Datum = None, fail: Datum = True) -> _Map:
@@ -109,7 +120,7 @@ def _values(given: Datum, keys: Datum = None, add_nulls: bool = False) -> _List 
     if given is None and keys:
         return None
     entries, names = entries_of(given), items_of(keys, str, NoneType)
-    return bounded([entries.get(name) for name in names if add_nulls or name in entries])
+    return [entries.get(name) for name in names if add_nulls or name in entries]
 
 
 def _groups(items: _List, key: Datum) -> dict[str, _List]:
@@ -139,13 +150,13 @@ def _flatten(meter: Meter, given: Datum, delimiter: str | None = None) -> _Map:
     for key, value in _leaves(meter, entries_of(given), "", delimiter):
         require_room(size := size + ITEM_BYTES + len(key))
         flat[key] = value
-    return bounded(flat)
+    return flat
 
 
 def _sorted_properties(given: Datum, ignore_case: bool = True) -> _List:
     entries = entries_of(given)
     names = sorted(entries, key=str.lower if ignore_case else None)
-    return bounded([[name, entries[name]] for name in names])
+    return [[name, entries[name]] for name in names]
 
 
 _with_null: Final = partial(apoc, takes_null=True)
@@ -161,7 +172,7 @@ TABLE: Final = (
     *(
         _with_null(
             f"map.{name}(map MAP, key STRING, value ANY) MAP",
-            lambda given, key, value: _merged(given, _from_values([key, value])),
+            _set_key,
             "Adds or replaces an entry.",
         )
         for name in ("setKey", "setEntry")
@@ -198,6 +209,7 @@ TABLE: Final = (
         "map.get(map MAP, key STRING, value ANY?, fail BOOLEAN?) ANY",
         _get,
         "Returns the value of a key, or a default.",
+        is_constant_time=True,
     ),
     apoc(
         "map.mget(map MAP, keys LIST, values LIST|NULL?, fail BOOLEAN|NULL?) LIST",
@@ -216,12 +228,12 @@ TABLE: Final = (
     ),
     apoc(
         "map.groupBy(values LIST, key STRING|NULL) MAP",
-        lambda items, key: bounded({name: it[-1] for name, it in _groups(items, key).items()}),
+        lambda items, key: {name: it[-1] for name, it in _groups(items, key).items()},
         "Maps each value of a key to the last item that has it.",
     ),
     apoc(
         "map.groupByMulti(values LIST, key STRING|NULL) MAP",
-        lambda items, key: bounded(_groups(items, key)),
+        _groups,
         "Maps each value of a key to the items that have it.",
     ),
     apoc(

@@ -6,6 +6,7 @@ from typing import Any, Final, TypeAlias
 from cluster_core.cypher.binder.bound_tree import IdTest
 from cluster_core.cypher.errors import CypherError, ValidationFailed, type_error
 from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.functions.signatures import TEMPORAL_WORK
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Labels
 from cluster_core.cypher.regex import matching
@@ -13,7 +14,7 @@ from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
 from cluster_core.cypher.semantics import comparison, normal_forms, operators
 from cluster_core.cypher.semantics.dynamic_labels import label_names
 from cluster_core.cypher.semantics.ids import refuse_numbers
-from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
+from cluster_core.cypher.values import Datum, Element, Node, Relationship, kind_of
 from cluster_core.graph.model.temporal import Duration
 
 __all__ = ["ERROR_WORK", "Closure", "closure_of", "label_test", "reader_of", "whole_closure"]
@@ -24,11 +25,7 @@ Parts: TypeAlias = Callable[[Expression], Closure]
 
 ERROR_WORK: Final = 20
 _LIST_END: Final = 2**63 - 1
-_SHORT_LIST: Final = 16
-_TEMPORAL_WORK: Final = 30
 _HASHED: Final = frozenset((int, str, Node, Relationship))
-_CONSTANT_TIME: Final = frozenset(("size", "head", "last", "isempty", "length", "coalesce"))
-"""Functions that take constant time and build no large value."""
 
 
 def _concatenate(left: Datum, right: Datum) -> Datum:
@@ -183,7 +180,7 @@ def _binary(expression: expressions.Binary, part: Parts) -> Closure:
         except CypherError as error:
             raise error.at(start) from None
         if type(result) is Duration:
-            run.charge(_TEMPORAL_WORK)
+            run.charge(TEMPORAL_WORK)
         return result
 
     return operated
@@ -249,10 +246,11 @@ def _membership(left: Closure, right: Closure, start: int) -> Closure:
 
     def is_in(row: Row, run: ExecutionContext) -> Datum:
         value, items = left(row, run), right(row, run)
-        if type(items) is list and len(items) > _SHORT_LIST and type(value) in _HASHED:
-            members = run.members_of(items, is_in)
-            if members is not None:
-                return value in members or (None if None in members else False)
+        if type(items) is list and (members := run.members_of(items, is_in)) is not None:
+            if type(value) not in _HASHED:
+                run.examine(value)
+            if type(value) in _HASHED or comparison.equal(value, value):
+                return members.has(value)
         (run.handle if type(value) in _HASHED else run.examine)(items)
         try:
             return comparison.is_in(value, items)
@@ -321,10 +319,10 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
     arguments, call = [part(argument) for argument in expression.arguments], function.call
     if expression.name == "coalesce":
         return _coalesce(arguments)
-    if expression.name in _CONSTANT_TIME:
+    if function.is_constant_time:
         return _applied(call, arguments, start)
     count = ExecutionContext.examine if function.by_item else ExecutionContext.handle
-    work = _TEMPORAL_WORK if function.gives in Kind.TEMPORAL else 2
+    work = 1 + function.work
 
     def called(row: Row, run: ExecutionContext) -> Datum:
         values = [argument(row, run) for argument in arguments]

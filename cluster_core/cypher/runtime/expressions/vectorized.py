@@ -159,11 +159,17 @@ class Operation(BatchEvaluator):
         passing = run.passing_bytes
         for begin in range(0, count, BATCH):
             places = np.arange(begin, min(begin + BATCH, count))
-            columns = ((it if count <= BATCH else it.take(places)).values() for it in operands)
-            rows = list(zip(*columns, strict=True)) or [()] * len(places)
-            values += await self.by_value.column(run, rows)  # type: ignore[arg-type]
+            parts = operands if count <= BATCH else [it.take(places) for it in operands]
+            values += await self.of_columns(run, parts, [it.values() for it in parts], len(places))
             run.require_short(count, passing)
         return Objects(values)
+
+    async def of_columns(
+        self, run: ExecutionContext, operands: list[Vector], columns: list[list[Datum]], count: int
+    ) -> list[Datum]:
+        """Compute a short batch without a kernel. ``columns`` are the values of ``operands``."""
+        rows = list(zip(*columns, strict=True)) or [()] * count
+        return await self.by_value.column(run, rows)  # type: ignore[arg-type]
 
     async def applied(self, run: ExecutionContext, operands: list[Vector]) -> Vector | None:
         return await applied(run, self.kernels, operands)

@@ -134,8 +134,6 @@ def test_a_result_that_would_be_too_large_is_refused():
     text = "x" * 100_000
     with pytest.raises(TooLarge):
         call("string.join", [""] * 10_000, text)
-    with pytest.raises(TooLarge):
-        call("coll.insert", [text] * 300, 0, [text] * 300)
     assert len(call("replace", text, "x", text, 2)) == 299_998
 
 

@@ -50,7 +50,9 @@ VALUES += [Point(7203, 1e308, -1e308), Point(4979, 180, 90, 1e308), Point(4979, 
 
 def call(name: str, *arguments: Datum) -> Datum:
     function = FUNCTIONS[name.lower()]
-    meter = SimpleNamespace(patterns={}, matcher=INLINE, charge=lambda work: None)
+    meter = SimpleNamespace(
+        patterns={}, matcher=INLINE, charge=lambda work: None, members_of=lambda *_: None
+    )
     first = [meter] if function.is_metered else [CONTEXT] if function.needs_context else []
     return function.call(*first, *arguments)
 
@@ -62,7 +64,7 @@ def aggregate(name: str, values: list[Datum], *others: Datum) -> Datum:
     return accumulator.result()
 
 
-def _argument(chance: random.Random, signature: Signature, index: int) -> Datum:
+def random_argument(chance: random.Random, signature: Signature, index: int) -> Datum:
     plain = [1, 2, 12, INT_MAX, *TIMES, "Asia/Tokyo"]
     fields = {key: chance.choice(plain) for key in chance.sample(FIELDS, chance.randrange(1, 4))}
     fitting = [
@@ -89,11 +91,11 @@ def test_a_function_returns_its_declared_type_or_raises() -> None:
     for name, function in FUNCTIONS.items():
         for _ in range(60):
             count = len(function.takes) - chance.randint(0, function.optional)
-            arguments = [_argument(chance, function, index) for index in range(count)]
+            arguments = [random_argument(chance, function, index) for index in range(count)]
             assert kind_of(_outcome(call, name, *arguments)) & function.gives, (name, arguments)
     for name, each in AGGREGATES.items():
         for _ in range(100):
-            values = [_argument(chance, each, 0) for _ in range(chance.randrange(4))]
+            values = [random_argument(chance, each, 0) for _ in range(chance.randrange(4))]
             share = chance.choice([0, 0.5, 1, None, "a", math.nan])
             assert kind_of(_outcome(aggregate, name, values, share)) & each.gives, (name, values)
 

@@ -11,6 +11,8 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements.writes import change_index, write_buffer
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
+from cluster_core.cypher.runtime import context
+from cluster_core.cypher.semantics import comparison
 from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import NO_CACHE, rows_of, value_of
@@ -54,6 +56,25 @@ async def test_a_lookup_shared_by_many_rows_is_computed_once(node: KotobaCluster
     with spy(WriteOverlay, "_with_own_writes") as asked:
         assert await value_of(node, statement) == 400
     assert asked.call_count == 1
+
+
+@pytest.mark.parametrize(
+    ("test", "shared"),
+    [
+        ("apoc.map.get($shared, toString(i), 0) = i", {str(i): i for i in range(300)}),
+        ("substring($shared, i, 1) = 'é'", "é" * 2_000),
+        ("apoc.coll.contains($shared, i)", list(range(300))),
+        ("[i, 'a'] IN $shared", [[i, "a"] for i in range(300)]),
+        ("i / 2.0 IN $shared", [i / 2 for i in range(300)]),
+    ],
+    ids=range(5),
+)
+async def test_a_large_argument_is_not_traversed_for_each_row(node, test, shared) -> None:
+    statement = f"UNWIND $rows AS i WITH i WHERE {test} RETURN count(*)"
+    with spy(context, "weight") as weigh, spy(comparison, "is_in") as search:
+        assert await value_of(node, statement, rows=list(range(50)), shared=shared) == 50
+    assert sum(call.args[0] == shared for call in weigh.mock_calls) <= 2
+    assert search.call_count <= 1
 
 
 async def test_join_matches_are_bounded(node: KotobaCluster) -> None:

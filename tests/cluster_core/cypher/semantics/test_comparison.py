@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.cypher.semantics.comparison import (
+    Members,
     equal,
     equivalence_key,
     greater,
@@ -14,6 +15,7 @@ from cluster_core.cypher.semantics.comparison import (
     less,
     less_or_equal,
     sort_key,
+    sorted_values,
 )
 from cluster_core.cypher.values import Datum
 from tests.cluster_core.cypher.data import EDGES, data
@@ -24,6 +26,8 @@ def _agree(one: Datum, other: Datum) -> None:
     assert same == (sort_key(one) == sort_key(other))
     assert same or (sort_key(one) < sort_key(other)) != (sort_key(other) < sort_key(one))
     assert equal(one, other) is equal(other, one) is is_in(one, [other])
+    assert not equal(one, one) or Members([other]).has(one) is equal(one, other)
+    assert repr(sorted_values([one, other])) == repr(sorted([one, other], key=sort_key))
     assert less(one, other) is greater(other, one)
     assert same or not equal(one, other)
     assert sort_key(one) < sort_key(other) or not less(one, other)
