@@ -40,6 +40,9 @@ SUBJECTS: Final = {
             "benchmarks.queries.libraries", "How fast are the statements that libraries generate?"
         ),
         Benchmark(
+            "benchmarks.queries.built_ins", "How fast is each function and procedure, beside Neo4j?"
+        ),
+        Benchmark(
             "benchmarks.queries.search", "How fast are searches and algorithms, beside libraries?"
         ),
         Benchmark("benchmarks.queries.json_queries", "How fast are JSON queries on a large graph?"),

@@ -166,9 +166,11 @@ class Kotoba:
 class KotobaOverBolt(Kotoba):
     """Statements go through the same driver as those of the peers."""
 
-    def __init__(self, folder: Path, servers: int, cache_bytes: int | None) -> None:
+    def __init__(
+        self, folder: Path, servers: int, cache_bytes: int | None, **options: object
+    ) -> None:
         port = free_run(servers)
-        super().__init__(folder, servers, cache_bytes, bolt_port=port)
+        super().__init__(folder, servers, cache_bytes, bolt_port=port, **options)
         self.bolt = Bolt(f"{HOST}:{port}")
 
     def execute(self, text: str, parameters: Mapping[str, object]) -> Rows:

@@ -76,11 +76,13 @@ def warm_jvm(
 class Neo4j:
     """Neo4j Community, with a heap and a page cache that hold the whole graph."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, with_apoc: bool = False) -> None:
         self._folder = folder.absolute()
         self._stack = ExitStack()
         settings = {"server.directories.import": self._folder}
-        server = self._stack.enter_context(neo4j_server(folder, settings=settings))
+        server = self._stack.enter_context(
+            neo4j_server(folder, settings=settings, with_apoc=with_apoc)
+        )
         self.pid = server.pid
         self.bolt = self._stack.enter_context(closing(Bolt(server.address)))
 
