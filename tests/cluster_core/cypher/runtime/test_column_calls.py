@@ -22,6 +22,7 @@ LARGE = ["x" * 100_000] * 300
 
 
 def evaluators(name, arity):
+    name = name.lower()
     closure = Plain(whole_closure(Call(name, list(map(Slot, range(arity))))), makes=True)
     return ColumnCall([], (), closure, False, FUNCTIONS[name]), closure
 
