@@ -13,12 +13,13 @@ from cluster_core.cypher.runtime.expressions.closures import whole_closure
 from cluster_core.cypher.runtime.expressions.column_calls import ColumnCall
 from cluster_core.cypher.runtime.expressions.evaluators import Plain
 from cluster_core.cypher.runtime.vectors import Objects
+from cluster_core.cypher.semantics.sizes import limiting_values_to
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.functions.test_functions import random_argument
 from tests.cluster_core.cypher.kernel_checks import context
 
 ROWS = 12
-LARGE = ["x" * 100_000] * 300
+LARGE = ["x" * 100_000] * 6
 
 
 def evaluators(name, arity):
@@ -84,7 +85,7 @@ async def test_large_results_meet_the_memory_limit_one_by_one():
     ids=range(4),
 )
 async def test_a_list_or_map_beyond_the_limit_on_a_value_is_refused(name, row):
-    with pytest.raises(TooLarge, match="a value may have at most"):
+    with limiting_values_to(1 << 20), pytest.raises(TooLarge, match="a value may have at most"):
         await mapped(context(), name, [row] * ROWS)
 
 
