@@ -130,7 +130,7 @@ async def test_regular_expressions_are_javas():
     assert computed > len(CASES) // 2
 
 
-async def test_replacing_by_a_regular_expression_is_javas():
+async def test_replacing_and_splitting_by_a_regular_expression_is_javas():
     random, computed = Random(0), 0
     searches = ["a+", "(a)|(b)", "a*", "^a", r"\Aa", r"a\z", r"\ba", "(?<x>.)a", r"\s+", "(?i)ab?"]
     cases = [
@@ -139,10 +139,13 @@ async def test_replacing_by_a_regular_expression_is_javas():
     ]
     for pattern, given in cases:
         values = Objects([*given, "".join(filter(None, given)), "", None, "ab"])
+        await is_computed(patterns.TABLE, "apoc.text.split", values, Scalar(pattern, len(values)))
         for replacement in ("", "<$0>", r"\\1\$", "$1é$2", "${x}"):
             others = constants([pattern, replacement], len(values))
             computed += await is_computed(patterns.TABLE, "apoc.text.replace", values, *others)
     assert computed > len(cases)
+    values = Objects([",", "", ",a,,b,,", None, "a"])
+    assert await is_computed(patterns.TABLE, "apoc.text.split", values, Scalar("(,)", 5))
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,8 @@ declines. So does one that needs padding or backtracking.
 
 from typing import Final
 
+import numpy as np
+
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.regex import linear
 from cluster_core.cypher.regex.linear import Linear
@@ -21,7 +23,8 @@ from cluster_core.cypher.runtime.expressions.kernels.text_slices import (
     making,
     text_kernel,
 )
-from cluster_core.cypher.runtime.vectors import Texts, Vector
+from cluster_core.cypher.runtime.expressions.kernels.texts import split
+from cluster_core.cypher.runtime.vectors import Lists, Texts, Vector
 
 __all__ = ["TABLE"]
 
@@ -65,6 +68,28 @@ async def _replace(call: TextCall, vector: Vector, pattern: Vector, given: Vecto
     return await call.mapped([texts], compute, growth=2 * growth, slice_bytes=slice_bytes)
 
 
-TABLE: Final[Table] = dict.fromkeys(
-    ("apoc.text.replace", "apoc.text.regreplace", "string.regexreplace"), text_kernel(_replace)
-)
+async def _split(call: TextCall, vector: Vector, pattern: Vector, *limit: Vector) -> Vector:
+    """Arrow searches the rest of a string as a new one, so an anchor at the start declines."""
+    texts, program, slice_bytes = await _prepared(call, vector, pattern)
+    if limit or r"\A" in (translation := program.translation.pattern):
+        raise Declined
+    lists = await split(call, texts, "split_pattern_regex", translation, slice_bytes)
+    return _without_empty_ends(lists) if type(lists) is Lists else lists
+
+
+def _without_empty_ends(lists: Lists) -> Lists:
+    """As in Java, the empty strings at the end are dropped, unless nothing has matched."""
+    items = lists.items
+    assert type(items) is Texts
+    places = np.arange(1, len(items) + 1) * (items.buffer.sizes(items.entries) > 0)
+    ends = np.maximum.accumulate(np.concatenate([[0], places])).take(lists.starts + lists.sizes)
+    sizes = np.where(lists.sizes > 1, np.maximum(ends - lists.starts, 0), lists.sizes)
+    return Lists(items, lists.starts, sizes, lists.mask)
+
+
+TABLE: Final[Table] = {
+    **dict.fromkeys(
+        ("apoc.text.replace", "apoc.text.regreplace", "string.regexreplace"), text_kernel(_replace)
+    ),
+    "apoc.text.split": text_kernel(_split),
+}

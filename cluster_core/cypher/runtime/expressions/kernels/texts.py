@@ -48,7 +48,7 @@ from cluster_core.cypher.runtime.vectors import (
 )
 from cluster_core.cypher.values import Datum
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "split"]
 
 _ITEMS_MAX: Final = 1_000
 """The longest list for ``IN``, which Arrow hashes again for each slice."""
@@ -197,13 +197,21 @@ async def _replace(
 
 
 async def _split(call: TextCall, vector: Vector, by: Vector) -> Vector:
-    def split(texts: TextBuffer) -> Vector:
-        lists = arrow.call("split_pattern", texts.as_arrow(), pattern=separator)
-        return Lists.of(texts_of(lists.values), np.diff(arrow.numbers_in(lists.offsets)))
-
     if not (separator := constant_text(by)):
         raise Declined
-    result = await call.mapped([vector], split, growth=_SPLIT_GROWTH)
+    return await split(call, vector, "split_pattern", separator)
+
+
+async def split(
+    call: TextCall, vector: Vector, name: str, pattern: str, slice_bytes: int = SLICE_BYTES
+) -> Vector:
+    """Split with Arrow's function ``name``."""
+
+    def compute(texts: TextBuffer) -> Vector:
+        lists = arrow.call(name, texts.as_arrow(), pattern=pattern)
+        return Lists.of(texts_of(lists.values), np.diff(arrow.numbers_in(lists.offsets)))
+
+    result = await call.mapped([vector], compute, growth=_SPLIT_GROWTH, slice_bytes=slice_bytes)
     if type(result) is Lists and _has_many_items(result, values_max(call.run)):
         raise BatchTooLong if len(result) > BATCH else Declined
     return result
