@@ -47,7 +47,9 @@ def _to_float(value: str | float) -> float | None:
 def _to_integer(value: str | float) -> int | None:
     """Text is truncated exactly. As in Neo4j, a float saturates at 64 bits, and NaN is 0."""
     if not isinstance(value, str):
-        return 0 if math.isnan(value) else int(min(max(value, INT_MIN), INT_MAX))
+        if INT_MIN <= value <= INT_MAX:
+            return int(value)
+        return 0 if math.isnan(value) else INT_MIN if value < 0 else INT_MAX
     if _INTEGER.fullmatch(text := value.strip()):
         return int(text)
     if not _DECIMAL.fullmatch(text):
@@ -73,7 +75,11 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
                 f"write [x IN list | {name}OrNull(x)]"
             )
             raise TooLarge(message, limit=_ITEMS_MAX)
-        return list(map(or_null, items))
+        is_accepted = strict.call_for([set(map(type, items))]) is body
+        try:
+            return list(map(body if is_accepted else or_null, items))
+        except CypherError:
+            return list(map(or_null, items))
 
     yield strict
     yield Function(f"{name}OrNull", (Kind.ANY,), gives, body=or_null)

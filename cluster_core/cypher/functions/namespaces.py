@@ -5,15 +5,15 @@ Unlike APOC, they return null for a null argument, and refuse an index that is o
 
 from collections.abc import Callable
 from functools import partial
-from itertools import chain
+from itertools import compress, count, repeat
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions import apoc
 from cluster_core.cypher.functions.apoc.declaration import items_of
+from cluster_core.cypher.functions.apoc.text import joined
 from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.semantics.comparison import equal, sort_key
-from cluster_core.cypher.semantics.sizes import character_bytes, require_room
+from cluster_core.cypher.semantics.comparison import equal, sort_key_for
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
@@ -26,11 +26,14 @@ def _flatten(items: list[Datum], depth: int = 1) -> list[Datum]:
         raise argument_error("the depth of coll.flatten() cannot be negative", "NumberOutOfRange")
     if not depth:
         return items
-    return [*chain(*(_flatten(it, depth - 1) if type(it) is list else (it,) for it in items))]
+    flat: list[Datum] = []
+    for item in items:
+        flat += _flatten(item, depth - 1) if type(item) is list else (item,)
+    return flat
 
 
 def _index_of(items: list[Datum], value: Datum) -> int:
-    return next((index for index, item in enumerate(items) if equal(item, value)), -1)
+    return next(compress(count(), map(equal, items, repeat(value))), -1)
 
 
 def _require_index(index: int, items: list[Datum], last: int) -> None:
@@ -53,14 +56,12 @@ def _remove(items: list[Datum], index: int) -> list[Datum]:
 
 def _extreme(pick: Callable[..., Datum]) -> Callable[..., Datum]:
     """The order is that of ``ORDER BY``, so null is the greatest item."""
-    return partial(pick, key=sort_key, default=None)
+    return lambda items: pick(items, key=sort_key_for(items), default=None)
 
 
 def _join(items: list[Datum], delimiter: str) -> str:
     texts = [text for text in items_of(items, str, type(None)) if text is not None]
-    width = max(map(character_bytes, (delimiter, *texts)))
-    require_room((sum(map(len, texts)) + (len(texts) - 1) * len(delimiter)) * width)
-    return delimiter.join(texts)
+    return joined(texts, delimiter)
 
 
 _L: Final = Kind.LIST

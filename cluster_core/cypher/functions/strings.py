@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable
 from typing import Final
-from uuid import UUID
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Function, FunctionContext
@@ -83,7 +82,10 @@ def _trimming(strip: Callable[[str, str], str]) -> Callable[..., str]:
 
 
 def random_uuid(context: FunctionContext) -> str:
-    return str(UUID(bytes=context.random.randbytes(16), version=4))
+    """Return a UUID of version 4. The class ``UUID`` takes four times as long."""
+    digits = context.random.randbytes(16).hex()
+    variant = "89ab"[int(digits[16], 16) % 4]
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
 
 
 _S: Final = Kind.STRING

@@ -161,6 +161,8 @@ def _no_result(symbol: str, *operands: Datum) -> Datum:
 
 def text_of(value: Datum) -> str:
     """Format a string, boolean, number, link, temporal value or point as ``toString`` does."""
+    if type(value) is int or type(value) is str:
+        return str(value)
     if type(value) is bool:
         return "true" if value else "false"
     if isinstance(value, Temporal):

@@ -40,7 +40,7 @@ __all__ = [
     "less",
     "less_or_equal",
     "sort_key",
-    "sorted_values",
+    "sort_key_for",
     "unequal",
 ]
 
@@ -213,6 +213,7 @@ class Members:
 
 _END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 16, 17
 
+_SELF_ORDERED: Final = ({str}, {int})
 _SORTED_BY: Final[dict[type, tuple[int, Callable[[Any], Any]]]] = {
     Node: (1, lambda node: node.id),
     Relationship: (2, lambda relationship: (relationship.id, relationship.source.id)),
@@ -246,10 +247,9 @@ def sort_key(value: Datum) -> tuple[Any, ...]:
     return rank, key(value)
 
 
-def sorted_values(values: Sequence[Datum]) -> list[Datum]:
-    """Sort as ``ORDER BY`` does. Strings alone, or integers alone, need no keys."""
-    is_plain = set(map(type, values)) in ({str}, {int})
-    return sorted(values, key=None if is_plain else sort_key)
+def sort_key_for(values: Iterable[Datum]) -> Callable[[Datum], Any] | None:
+    """Return :func:`sort_key`, or None for strings or integers, which Python orders alike."""
+    return None if set(map(type, values)) in _SELF_ORDERED else sort_key
 
 
 def _flattened(value: Datum, key: list[Any]) -> list[Any]:

@@ -8,8 +8,8 @@ import math
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
-from itertools import accumulate, chain, compress, dropwhile, groupby, repeat
-from operator import not_
+from itertools import accumulate, chain, compress, repeat
+from operator import ne, not_
 from typing import Final
 
 from cluster_core.common.floats import plain_sum
@@ -23,7 +23,7 @@ from cluster_core.cypher.semantics.comparison import (
     greater,
     less,
     sort_key,
-    sorted_values,
+    sort_key_for,
 )
 from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room, weight
 from cluster_core.cypher.values import Datum, Kind, kind_of
@@ -111,8 +111,8 @@ def _duplicates(items: _List | None) -> _List:
 
 
 def _without_repeats(items: _List) -> _List:
-    rest = dropwhile(lambda item: item is None, items)
-    return [next(run) for _, run in groupby(rest, equivalence_key)]
+    keys = _keys(items)
+    return list(compress(items, map(ne, keys, chain([None], keys))))
 
 
 def _frequencies(items: _List | None) -> list[tuple[Datum, int]]:
@@ -152,6 +152,8 @@ def _sum_longs(items: _List) -> int:
 
 def _extreme(beats: Callable[[Datum, Datum], bool | None], items: _List) -> Datum:
     """Of two items that cannot be compared, the earlier one stays."""
+    if sort_key_for(items) is None:
+        return min(items) if beats is less else max(items)
     best = None
     for item in items:
         if best is None or beats(item, best):
@@ -161,7 +163,7 @@ def _extreme(beats: Callable[[Datum, Datum], bool | None], items: _List) -> Datu
 
 def _sort(meter: Meter, items: _List | None) -> _List:
     meter.charge(_SORT_WORK * len(items or ()))
-    return sorted_values(items or ())
+    return sorted(items or (), key=sort_key_for(items or ()))
 
 
 def _sort_multi(
@@ -173,7 +175,9 @@ def _sort_multi(
         name = field.removeprefix("^")
         values = [entries_of(it).get(name) for it in ordered]
         meter.charge(_SORT_WORK * weight(values) // ITEM_BYTES)
-        keys = [() if value is None else sort_key(value) for value in values]
+        keys = values
+        if sort_key_for(values) is not None:
+            keys = [() if value is None else sort_key(value) for value in values]
         places = sorted(range(len(keys)), key=keys.__getitem__, reverse=name == field)
         ordered = [ordered[place] for place in places]
     rest = ordered[max(skip or 0, 0) :]

@@ -5,7 +5,7 @@ Programs store these hashes and use them as keys, so each value is spelled exact
 
 import hashlib
 from collections.abc import Iterable, Iterator
-from functools import partial
+from functools import cache, partial
 from typing import Final
 
 from cluster_core.cypher.errors import type_error
@@ -21,10 +21,16 @@ __all__ = ["TABLE"]
 _BYTES_PER_US: Final = 256
 
 
+@cache
+def _empty(algorithm: str) -> hashlib._Hash:
+    return hashlib.new(algorithm, usedforsecurity=False)
+
+
 def _digest(algorithm: str, meter: Meter, texts: Iterable[str]) -> str:
-    state = hashlib.new(algorithm, usedforsecurity=False)
+    state = _empty(algorithm).copy()
     for text in texts:
-        meter.charge(1 + len(text) // _BYTES_PER_US)
+        if len(text) >= _BYTES_PER_US:
+            meter.charge(len(text) // _BYTES_PER_US)
         state.update(text.encode(errors="replace"))
     return state.hexdigest()
 
@@ -53,7 +59,9 @@ def _items(value: list[Datum] | bytes) -> Iterable[Datum]:
 
 
 def _hash(algorithm: str, meter: Meter, values: list[Datum]) -> str:
-    return _digest(algorithm, meter, (_spelled(meter, value) for value in values))
+    return _digest(
+        algorithm, meter, [it if type(it) is str else _spelled(meter, it) for it in values]
+    )
 
 
 def _fingerprint(meter: Meter, subject: Datum, excluded_keys: Datum = ()) -> str:

@@ -3,16 +3,16 @@
 import base64
 import re
 import string
-import unicodedata
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cache, partial, wraps
-from itertools import groupby, pairwise
 from operator import ne
+from types import NoneType
 from typing import Any, Final
-from urllib.parse import quote_plus, unquote_plus
+from urllib.parse import unquote_plus
 
 from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.apoc import letters
 from cluster_core.cypher.functions.apoc.declaration import apoc, items_of
 from cluster_core.cypher.functions.signatures import Function, FunctionContext, Meter
 from cluster_core.cypher.semantics.sizes import (
@@ -24,18 +24,14 @@ from cluster_core.cypher.semantics.sizes import (
 )
 from cluster_core.cypher.values import Datum
 
-__all__ = ["TABLE"]
+__all__ = ["TABLE", "joined"]
 
-_WORD: Final = re.compile(r"[^\W_]+")
-_CAPITALIZED_ASCII: Final = re.compile(r"[A-Z][a-z0-9]*|[a-z0-9]+")
+_PAIRS: Final = re.compile(r"(?=([^ ]{2}))")
 _SPACES: Final = re.compile(r"\s+", re.ASCII)
-_DIGITS: Final = frozenset("0123456789")
-_BLANKS: Final = "".join(map(chr, range(0x21)))
-"""What Java's ``trim`` removes: the space and the control characters before it."""
 _CELLS_PER_US: Final = 2_000
 """Of the matrix of an edit distance, in the slowest case: strings of many different letters."""
 _SHORT_TEXT: Final = 32
-_UMLAUTS: Final = str.maketrans(dict(zip("äöüÄÖÜß", ("ae", "oe", "ue") * 2 + ("ss",), strict=True)))
+_FOUND_PER_CHECK: Final = 64
 
 
 def _by_character(signature: str, body: Callable[..., Datum], description: str) -> Function:
@@ -51,8 +47,14 @@ def _by_character(signature: str, body: Callable[..., Datum], description: str) 
 
 
 def _join(texts: list[Datum], delimiter: str) -> str:
-    parts = ["null" if it is None else it for it in items_of(texts, str, type(None))]
-    require_room(sum(map(len, parts)) + text_bytes(delimiter) * len(parts))
+    if None in items_of(texts, str, NoneType):
+        texts = ["null" if it is None else it for it in texts]
+    return joined(texts, delimiter)
+
+
+def joined(parts: list[str], delimiter: str) -> str:
+    """Join strings, or raise TooLarge."""
+    require_room(text_bytes(delimiter) * len(parts))
     return bounded(delimiter.join(parts))
 
 
@@ -87,70 +89,22 @@ def _indexes_of(text: str, part: str | None, begin: int = 0, end: int = -1) -> l
     stop = len(text) if end == -1 else end
     while part is not None and 0 <= (at := text.find(part, max(begin, 0))) < stop:
         found.append(at)
-        require_room(len(found) * (ITEM_BYTES + len(part)))  # bounds the work too
+        if not len(found) % _FOUND_PER_CHECK or len(part) > _SHORT_TEXT:
+            require_room(len(found) * (ITEM_BYTES + len(part)))  # bounds the work too
         begin = at + 1
     return found
 
 
-def _first(change: Callable[[str], str], text: str) -> str:
-    return change(text[:1]) + text[1:]
-
-
-def _recased(change: Callable[[str], str], character: str) -> str:
-    """Change the case of a character, unless it would become several, as ``ß`` does."""
-    return changed if len(changed := change(character)) == 1 else character
-
-
-_title: Final = partial(_recased, str.title)
-_lower: Final = partial(_recased, str.lower)
-
-
-def _each_first(change: Callable[[str], str], text: str) -> str:
-    return " ".join(_first(change, word) for word in text.split(" ")).strip(_BLANKS)
-
-
-def _swap_case(text: str) -> str:
-    return text.translate({ord(it): _recased(str.swapcase, it) for it in set(text)})
-
-
-def _runs(text: str, extra: str = "") -> Iterator[tuple[bool, Iterator[str]]]:
-    """Group the characters by whether they are letters, ASCII digits or in ``extra``."""
-    in_words = _DIGITS.union(filter(str.isalpha, set(text)), extra)
-    return groupby(text, in_words.__contains__)
-
-
-def _upper_camel(text: str) -> str:
-    return "".join(_first(_title, "".join(run).lower()) for is_word, run in _runs(text) if is_word)
-
-
-def _snake_case(text: str) -> str:
-    """Each character but a lower-case letter or a digit starts a word, and stays in it."""
-    others = set(text) - _DIGITS
-    if all(it == "_" or unicodedata.category(it) == "Lu" for it in others):
-        text = text.lower().replace("_", " ")
-    starts = {ord(it): f" {it}" for it in set(text) - _DIGITS if unicodedata.category(it) != "Ll"}
-    words = (word.strip(_BLANKS) for word in text.translate(starts).split(" "))
-    return "-".join(filter(None, words)).lower().replace("--", "-")
-
-
-def _constant_case(text: str) -> str:
-    """Each capital starts a word. A character outside ASCII separates words, but ``ß`` is SS."""
-    return "_".join(_CAPITALIZED_ASCII.findall(text.replace("ß", "Ss"))).upper()
-
-
-def _clean(text: str) -> str:
-    """Characters are decomposed one by one: reordering a long run of marks is quadratic."""
-    plain = map(partial(unicodedata.normalize, "NFD"), text.translate(_UMLAUTS))
-    return "".join(_WORD.findall("".join(plain))).lower()
-
-
 def _are_equal_cleaned(first: str | None, second: str | None) -> bool:
-    return first is not None and second is not None and _clean(first) == _clean(second)
+    return (
+        first is not None
+        and second is not None
+        and letters.cleaned(first) == letters.cleaned(second)
+    )
 
 
 def _slug(text: str, delimiter: str = "-") -> str:
-    runs = _runs(text.strip(_BLANKS), "_")
-    return _join(["".join(run) if is_word else delimiter for is_word, run in runs], "")
+    return joined(letters.between_separators(text), delimiter)
 
 
 @cache
@@ -200,12 +154,16 @@ def _dice_similarity(first: str, second: str, language: str = "en") -> float:
     """Compare the pairs of adjacent characters within words, ignoring case."""
     if language.lower().partition("-")[0] in ("tr", "az"):
         first, second = first.replace("i", "İ"), second.replace("i", "İ")
-    texts = [_SPACES.sub(" ", text.strip(_BLANKS).upper()) for text in (first, second)]
+    texts = [_SPACES.sub(" ", text.strip(letters.BLANKS).upper()) for text in (first, second)]
     if texts[0] == texts[1]:
         return 1.0
-    left, right = (Counter(pair for pair in pairwise(text) if " " not in pair) for text in texts)
-    total = left.total() + right.total()
-    return 2 * (left & right).total() / total if total else float("nan")
+    left, right = map(_PAIRS.findall, texts)
+    if not (total := len(left) + len(right)):
+        return float("nan")
+    if not (shared := set(left).intersection(right)):
+        return 0.0
+    counts = (map(Counter(pairs).__getitem__, shared) for pairs in (left, right))
+    return 2 * sum(map(min, *counts)) / total
 
 
 def _random(context: FunctionContext, length: int, valid: str = "A-Za-z0-9") -> str:
@@ -213,8 +171,8 @@ def _random(context: FunctionContext, length: int, valid: str = "A-Za-z0-9") -> 
     if length < 0 or (length and not valid):
         raise argument_error("a random string needs a length of 0 or more, and valid characters")
     require_room(4 * ITEM_BYTES * (length + len(valid)))  # bounds the work too
-    for letters in (string.ascii_uppercase, string.ascii_lowercase, string.digits):
-        valid = valid.replace(f"{letters[0]}-{letters[-1]}", letters)
+    for run in (string.ascii_uppercase, string.ascii_lowercase, string.digits):
+        valid = valid.replace(f"{run[0]}-{run[-1]}", run)
     draws = memoryview(context.random.randbytes(4 * length)).cast("I")
     return "".join([valid[draw % len(valid)] for draw in draws])
 
@@ -246,20 +204,17 @@ def _character(point: int) -> str | None:
 
 
 _CONVERSIONS: Final[dict[str, tuple[Callable[[str], str], str]]] = {
-    "capitalize": (partial(_first, str.upper), "Puts the first letter in upper case."),
-    "decapitalize": (partial(_first, _lower), "Puts the first letter in lower case."),
-    "capitalizeAll": (partial(_each_first, _title), "Starts each word in upper case."),
-    "decapitalizeAll": (partial(_each_first, _lower), "Starts each word in lower case."),
-    "swapCase": (_swap_case, "Exchanges upper and lower case."),
-    "camelCase": (lambda text: _first(str.lower, _upper_camel(text)), "Joins words likeThis."),
-    "upperCamelCase": (_upper_camel, "Joins words LikeThis."),
-    "snakeCase": (_snake_case, "Joins words like-this."),
-    "toUpperCase": (_constant_case, "Joins words LIKE_THIS."),
-    "clean": (_clean, "Keeps letters and digits, in lower case and without accents."),
-    "urlencode": (
-        lambda text: quote_plus(text, "*", errors="replace").replace("~", "%7E"),
-        "Encodes a value for a URL's query.",
-    ),
+    "capitalize": (letters.capitalized, "Puts the first letter in upper case."),
+    "decapitalize": (letters.decapitalized, "Puts the first letter in lower case."),
+    "capitalizeAll": (letters.all_capitalized, "Starts each word in upper case."),
+    "decapitalizeAll": (letters.all_decapitalized, "Starts each word in lower case."),
+    "swapCase": (letters.swapped_case, "Exchanges upper and lower case."),
+    "camelCase": (letters.camel_case, "Joins words likeThis."),
+    "upperCamelCase": (letters.upper_camel_case, "Joins words LikeThis."),
+    "snakeCase": (letters.snake_case, "Joins words like-this."),
+    "toUpperCase": (letters.constant_case, "Joins words LIKE_THIS."),
+    "clean": (letters.cleaned, "Keeps letters and digits, in lower case and without accents."),
+    "urlencode": (letters.url_encoded, "Encodes a value for a URL's query."),
     "urldecode": (unquote_plus, "Decodes a value from a URL's query."),
     "base64Encode": (partial(_encode64, b"+/"), "Encodes UTF-8 as Base64."),
     "base64Decode": (partial(_decode64, b"+/"), "Decodes Base64 as UTF-8."),

@@ -15,7 +15,7 @@ from cluster_core.cypher.semantics.comparison import (
     less,
     less_or_equal,
     sort_key,
-    sorted_values,
+    sort_key_for,
 )
 from cluster_core.cypher.values import Datum
 from tests.cluster_core.cypher.data import EDGES, data
@@ -27,7 +27,8 @@ def _agree(one: Datum, other: Datum) -> None:
     assert same or (sort_key(one) < sort_key(other)) != (sort_key(other) < sort_key(one))
     assert equal(one, other) is equal(other, one) is is_in(one, [other])
     assert not equal(one, one) or Members([other]).has(one) is equal(one, other)
-    assert repr(sorted_values([one, other])) == repr(sorted([one, other], key=sort_key))
+    keys = sort_key, sort_key_for([one, other])
+    assert len({repr(sorted([one, other], key=key)) for key in keys}) == 1
     assert less(one, other) is greater(other, one)
     assert same or not equal(one, other)
     assert sort_key(one) < sort_key(other) or not less(one, other)
