@@ -33,7 +33,7 @@ settings.load_profile("repeatable")
 # These tests download from registries and take minutes, so they run only when named.
 collect_ignore = ["installed"]
 
-pytest_plugins = ["tests.seeded_servers"]
+pytest_plugins = ["tests.mocked_sockets", "tests.seeded_servers"]
 
 Report = pytest.TestReport | pytest.CollectReport
 

@@ -216,9 +216,15 @@ SPOKEN: Final = (
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\ba(close|closing|read|iter_bytes)\b", r"\1"),
     (r"\b_async\b", "_sync"),
-    (r"\bhandle_async_request\b", "handle_request"),
 )
-BY_HAND: Final = ("__init__.py", "admission.py", "sockets.py", "world.py")
+BY_HAND: Final = (
+    "__init__.py",
+    "admission.py",
+    "pool.py",
+    "sockets.py",
+    "transport.py",
+    "world.py",
+)
 """Modules that differ between threads and asyncio, and are therefore not generated."""
 
 

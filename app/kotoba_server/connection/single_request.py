@@ -9,6 +9,7 @@ import httpx
 import orjson
 
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
+from kotoba_client._sync.transport import ReadTimeout
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.routing import ANSWER_S_MAX
 from kotoba_server.client_settings import is_token
@@ -60,7 +61,7 @@ def listens_at(address: str) -> bool:
             if b"is_live" in _probe(f"{scheme}://{address}", "/livez", unverified):
                 return True
         except Unreachable as error:
-            if isinstance(error.why, httpx.ReadTimeout | httpx.WriteTimeout):
+            if isinstance(error.why, ReadTimeout):
                 return True
         except ProblemError:
             continue
@@ -164,6 +165,6 @@ def _unreachable(url: str, why: Exception) -> str:
         reason = cause.verify_message
         return f"the certificate of {url} is not trusted: {reason}; --tls-ca names its authority"
     reason = re.sub(r"^\[Errno -?\d+\] ", "", str(why)) or type(why).__name__
-    asked = isinstance(why, httpx.TimeoutException)
+    asked = isinstance(why, TimeoutError | httpx.TimeoutException)
     hint = "" if asked else "; is a server running there? --url selects another one"
     return f"cannot reach {url}: {reason.lower()}{hint}"

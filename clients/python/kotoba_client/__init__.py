@@ -3,8 +3,9 @@
 :class:`AsyncClient` (asyncio) and :class:`Client` (blocking) have the same API.
 """
 
-from kotoba_client._async.client import AsyncClient
-from kotoba_client._async.rows import AsyncFound, AsyncRows, AsyncTraversal
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Final
+
 from kotoba_client._sync.client import Client
 from kotoba_client._sync.cypher_lines import cypher_lines
 from kotoba_client._sync.rows import Found, Rows, Traversal
@@ -93,6 +94,10 @@ from kotoba_client.routing import Request
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
 from kotoba_client.values import Link, Value
+
+if TYPE_CHECKING:
+    from kotoba_client._async.client import AsyncClient
+    from kotoba_client._async.rows import AsyncFound, AsyncRows, AsyncTraversal
 
 __all__ = [
     "AlreadyExists",
@@ -189,3 +194,21 @@ __all__ = [
     "cypher_lines",
     "prop",
 ]
+
+_ASYNCHRONOUS: Final = {
+    "AsyncClient": "client",
+    "AsyncFound": "rows",
+    "AsyncRows": "rows",
+    "AsyncTraversal": "rows",
+}
+
+if not TYPE_CHECKING:  # a type checker would accept any name
+
+    def __getattr__(name: str) -> Any:
+        """Import the asynchronous client on demand, so that a script needs no asyncio or httpx."""
+        if name in _ASYNCHRONOUS:
+            return getattr(import_module(f"{__name__}._async.{_ASYNCHRONOUS[name]}"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})

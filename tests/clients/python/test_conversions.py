@@ -256,10 +256,11 @@ def test_a_missing_library_is_named_with_its_install_command(module, method, mon
 
 
 @pytest.mark.slow
-def test_importing_the_client_imports_no_optional_library() -> None:
+def test_importing_the_client_imports_no_optional_library_and_nothing_asynchronous() -> None:
     program = "import sys, kotoba_client; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert {"numpy", "pandas", "polars", "pyarrow", "networkx"}.isdisjoint(loaded)
+    assert {"asyncio", "httpcore", "httpx", "websockets"}.isdisjoint(loaded)
 
 
 def test_constructors_take_a_result():

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Any, BinaryIO, Final
 
-import httpx
 import orjson
 from rich.console import Console
 
@@ -22,6 +21,7 @@ from kotoba_client import (
     Unreachable,
     cypher_lines,
 )
+from kotoba_client._sync.transport import NOT_SENT
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.error_positions import pointer
 from kotoba_server.cli.commands.client import console
@@ -293,7 +293,7 @@ def _complaint(error: KotobaError, statement: Statement) -> str:
     problem = error.problem if isinstance(error, ProblemError) else None
     where = f" (line {statement.line})" if statement.line > 1 else ""
     if problem is None or problem.cypher is None:
-        is_lost = isinstance(error, Unreachable) and not isinstance(error.why, httpx.ConnectError)
+        is_lost = isinstance(error, Unreachable) and not isinstance(error.why, NOT_SENT)
         is_counted = problem is not None and problem.committed is not None
         is_unknown = is_lost or (isinstance(error, Timeout) and not is_counted)
         return _printable(f"kotoba: {failure_line(error)}{_NOT_KNOWN * is_unknown}{where}")

@@ -9,9 +9,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-import httpx
-
 from kotoba_client import Client, KotobaError, Request
+from kotoba_client._sync.transport import Response
 from kotoba_client.database_paths import path_in
 from kotoba_server.command_errors import Misused
 from kotoba_server.connection.database import database
@@ -85,7 +84,7 @@ class Transaction:
         with suppress(KotobaError):  # It has ended, or will at its timeout.
             self._send("DELETE", f"{_PATH}/{transaction_id}")
 
-    def _send(self, method: str, path: str, body: Any = None) -> httpx.Response:
+    def _send(self, method: str, path: str, body: Any = None) -> Response:
         path = path_in(database(), path)
         request = Request(method=method, path=path, body=body, open_ended=True, timed=False)
         return self._server.ask(request)

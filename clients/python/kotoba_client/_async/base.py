@@ -7,10 +7,10 @@ from datetime import datetime
 from types import TracebackType
 from typing import Any, Final, Literal, Self, TypeAlias
 
-import httpx
 import msgspec
 
 from kotoba_client._async.connection import AsyncConnection, Tls
+from kotoba_client._async.transport import Response
 from kotoba_client.errors import KotobaError
 from kotoba_client.operations import Labels
 from kotoba_client.routing import Request
@@ -123,7 +123,7 @@ class AsyncBase:
         request = untimed(method, path, body, parameters or {}, repeatable=method != "POST")
         return msgspec.json.decode((await self.ask(request)).content)
 
-    async def ask(self, request: Request) -> httpx.Response:
+    async def ask(self, request: Request) -> Response:
         """Send a request under its own retry policy and return the raw response."""
         return await self._connection.ask(request, self._timeout_s)
 

@@ -1,21 +1,27 @@
-"""HTTP transport: retries each request across servers until it succeeds or times out."""
+"""The retry loop: retries each request across servers until it succeeds or times out."""
 
 import os
 import ssl
 from base64 import b64encode
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from threading import Lock
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-import httpx
 import msgspec
 
 from kotoba_client._async.admission import Admission
 from kotoba_client._async.cypher_lines import collected
-from kotoba_client._async.liveness import FROZEN_S, AsyncProbingTransport
-from kotoba_client._async.world import Event, Http, sleep, wait_for
+from kotoba_client._async.liveness import FROZEN_S
+from kotoba_client._async.transport import (
+    NOT_SENT,
+    AsyncTransport,
+    ConnectError,
+    Response,
+    TransportError,
+)
+from kotoba_client._async.world import Event, sleep, wait_for
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.errors import (
     Forbidden,
@@ -28,6 +34,7 @@ from kotoba_client.errors import (
     Unreachable,
     error_of_answer,
 )
+from kotoba_client.messages import CONNECT_S, Message
 from kotoba_client.routing import Attempts, Cluster, Place, Request
 
 if TYPE_CHECKING:
@@ -37,14 +44,10 @@ __all__ = ["AsyncConnection", "Tls"]
 
 Tls: TypeAlias = ssl.SSLContext | str | os.PathLike[str] | None
 
-CONNECT_S: Final = 2.0
 ON_THE_WAY_S: Final = 1.0
 """Added to the server-side timeout so that the server's own timeout response can arrive."""
 PARSED_BYTES_PER_S: Final = 2 << 20
 """A busy server parses a body at this rate, before the server-side timeout starts."""
-IDLE_S: Final = 60.0
-"""Keep-alive expiry. Servers close idle connections after 75 s."""
-NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 SESSION: Final = "Kotoba-Session"
 STATUS: Final = Request(method="GET", path="/v1/status", repeatable=True, timed=False)
 
@@ -88,7 +91,7 @@ class AsyncConnection:
         self._on_retry = on_retry
         self._admission = Admission()
         self._meeting: Event | None = None
-        self._http = Http(transport=AsyncProbingTransport(self.tls, IDLE_S), trust_env=False)
+        self._transport = AsyncTransport(self.tls)
         self.sockets: set[ClientConnection] = set()
         """The open WebSockets of subscriptions."""
 
@@ -106,9 +109,9 @@ class AsyncConnection:
     async def aclose(self) -> None:
         for socket in self.sockets.copy():
             await socket.close()
-        await self._http.aclose()
+        await self._transport.aclose()
 
-    async def ask(self, request: Request, timeout_s: float) -> httpx.Response:
+    async def ask(self, request: Request, timeout_s: float) -> Response:
         """Send a request with retries and return the successful response. Raises KotobaError."""
         async with self._admission.admitted():
             if timeout_s:  # a single attempt needs no server discovery
@@ -150,25 +153,24 @@ class AsyncConnection:
             return
         await self.meet(CONNECT_S)
         try:
-            patience = httpx.Timeout(STATUS.answer_s, connect=CONNECT_S)
-            answer = await self._http.get(
-                f"{url}{STATUS.path}", headers=self.auth_header, timeout=patience
-            )
+            message = Message("GET", url, STATUS.path, self.auth_header, STATUS.answer_s)
+            answer = await self._transport.send(message)
             ours = msgspec.json.decode(answer.content)["cluster_id"] == self.cluster.id
-        except httpx.TransportError, msgspec.DecodeError, KeyError, TypeError:
+        except TransportError, msgspec.DecodeError, KeyError, TypeError:
             ours = False
         if not ours:
-            raise httpx.ConnectError(f"there is no server of this cluster at {url}")
+            raise ConnectError(f"there is no server of this cluster at {url}")
         self.cluster.answered(url)
 
-    async def _ask(self, request: Request, timeout_s: float, path: str) -> httpx.Response:
+    async def _ask(self, request: Request, timeout_s: float, path: str) -> Response:
         attempts = Attempts(self.cluster, request, timeout_s, monotonic())
         while True:
             place = attempts.place(monotonic())
             try:
-                await self.recognise(place.url)
+                if not self.cluster.knows(place.url):
+                    await self.recognise(place.url)
                 response = await self._send(request, place, path)
-            except httpx.TransportError as error:
+            except TransportError as error:
                 why: KotobaError = Unreachable(place.url, error)
                 if _is_untrusted(error):
                     raise why from error
@@ -177,19 +179,19 @@ class AsyncConnection:
             else:
                 if response.is_success or response.status_code in request.accept:
                     attempts.answered(monotonic())
-                    self._see(response.headers)
+                    self._see(response.headers.get(SESSION, ""))
                     return response
                 why = problem = _problem(response)
                 if isinstance(problem, HistoryLost):
                     self.session = ""
                 if isinstance(problem, ResultLost):
-                    self._see({SESSION: problem.problem.timestamp or ""})
+                    self._see(problem.problem.timestamp or "")
                 pause_s = attempts.refused(problem, monotonic())
             if self._on_retry is not None and self.cluster.knows(place.url):
                 self._on_retry(why)
             await sleep(pause_s)
 
-    async def _send(self, request: Request, place: Place, path: str) -> httpx.Response:
+    async def _send(self, request: Request, place: Place, path: str) -> Response:
         headers = dict(self.auth_header)
         if self.session:
             headers[SESSION] = self.session
@@ -202,32 +204,33 @@ class AsyncConnection:
         content = request.content_at(place)
         wait_s = FROZEN_S if request.open_ended else place.answer_s + ON_THE_WAY_S
         wait_s += len(content or b"") // PARSED_BYTES_PER_S
-        built = self._http.build_request(
+        message = Message(
             request.method,
-            place.url + path,
-            params=request.parameters_at(place) or None,
-            content=content,
-            headers=headers,
-            timeout=httpx.Timeout(
-                wait_s, read=None if request.open_ended else wait_s, connect=CONNECT_S
-            ),
+            place.url,
+            path,
+            headers,
+            wait_s,
+            request.parameters_at(place),
+            content,
+            request.open_ended,
+            request.streamed,
         )
-        response = await self._http.send(built, stream=request.streamed)
+        response = await self._transport.send(message)
         if request.streamed and not response.is_success:
             await response.aread()
         elif request.collected_bytes_max:
             return await collected(response, request.collected_bytes_max)
         return response
 
-    def _see(self, headers: Mapping[str, str]) -> None:
+    def _see(self, timestamp: str) -> None:
         with self._seeing:
-            self.session = max(self.session, headers.get(SESSION, ""))
+            self.session = max(self.session, timestamp)
 
 
 def _sendable(text: str, name: str) -> str:
     """Validate a header value.
 
-    The httpx error for an invalid value looks like a server failure and reveals the secret.
+    A transport's error for an invalid value may look like a server failure, and reveals the secret.
     """
     if not (text and text.isascii() and text.isprintable() and text == text.strip()):
         raise ValueError(f"{name} must be printable ASCII, without white space at its ends")
@@ -250,6 +253,6 @@ def _is_untrusted(error: BaseException | None) -> bool:
     return error is not None
 
 
-def _problem(response: httpx.Response) -> ProblemError:
+def _problem(response: Response) -> ProblemError:
     retry_after = response.headers.get("Retry-After", "")
     return error_of_answer(response.status_code, response.content, retry_after)

@@ -7,15 +7,16 @@ from time import monotonic
 from typing import Final
 from urllib.parse import urlencode
 
-import httpx
 from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
 
-from kotoba_client._async.connection import CONNECT_S, AsyncConnection
+from kotoba_client._async.connection import AsyncConnection
 from kotoba_client._async.sockets import ClientConnection, connect, receive
+from kotoba_client._async.transport import ConnectError
 from kotoba_client._async.world import sleep
 from kotoba_client.database_paths import path_in
 from kotoba_client.errors import ProblemError, Unreachable, error_of_answer
 from kotoba_client.feed import Event, Feed, error_of_close
+from kotoba_client.messages import CONNECT_S
 from kotoba_client.routing import Attempts, Request
 
 __all__ = ["follow"]
@@ -64,7 +65,7 @@ async def follow(
                     # the subscription closes it immediately.
                     if not has_changes and monotonic() - opened > CONNECT_S:
                         attempts.answered(monotonic())
-        except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
+        except (OSError, EOFError, WebSocketException, ConnectError) as error:
             problem = _problem(error)
             if problem is None:
                 silence = Unreachable(place.url, error)

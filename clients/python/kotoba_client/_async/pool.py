@@ -7,21 +7,17 @@ With a few hundred concurrent calls, that freezes the program.
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any
 
 import httpcore
 
-__all__ = ["AsyncPool"]
+from kotoba_client.messages import IDLE_MAX
 
-IDLE_MAX: Final = 128
-"""Idle connections that are kept for each server."""
+__all__ = ["AsyncPool"]
 
 
 class AsyncPool(httpcore.AsyncConnectionPool):
-    """Gives each request its own connection. ``options`` are those of a connection.
-
-    Threads need no lock, since each step on the collections is atomic.
-    """
+    """Gives each request its own connection. ``options`` are those of a connection."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -35,9 +31,8 @@ class AsyncPool(httpcore.AsyncConnectionPool):
         try:
             response = await connection.handle_async_request(request)
         except BaseException:
-            await self._drop(
-                connection
-            )  # it stays open if it was cancelled just after it connected
+            # It stays open if it was cancelled just after it connected.
+            await self._drop(connection)
             raise
 
         async def release() -> None:

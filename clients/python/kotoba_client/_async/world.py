@@ -1,4 +1,4 @@
-"""I/O and concurrency primitives for asyncio. ``_sync/world.py`` has the same interface."""
+"""Concurrency primitives for asyncio. ``_sync/world.py`` has the same interface."""
 
 import asyncio
 from collections import deque
@@ -13,15 +13,10 @@ from collections.abc import (
 from contextlib import suppress
 from typing import TypeAlias
 
-import httpcore
-import httpx
-
-__all__ = ["Event", "Http", "Network", "Source", "each", "in_order", "sleep", "wait_for"]
+__all__ = ["Event", "Source", "each", "in_order", "sleep", "wait_for"]
 
 
 Event: TypeAlias = asyncio.Event
-Http: TypeAlias = httpx.AsyncClient
-Network: TypeAlias = httpcore.AnyIOBackend
 type Source[T] = Iterable[T] | AsyncIterable[T]
 
 sleep = asyncio.sleep

@@ -1,4 +1,4 @@
 """Synchronous client, generated from ``_async`` by ``make clients``.
 
-``sockets.py`` and ``world.py`` are written by hand.
+A module without the generator's note in its first line is written by hand.
 """

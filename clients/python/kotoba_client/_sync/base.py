@@ -9,10 +9,10 @@ from datetime import datetime
 from types import TracebackType
 from typing import Any, Final, Literal, Self, TypeAlias
 
-import httpx
 import msgspec
 
 from kotoba_client._sync.connection import Connection, Tls
+from kotoba_client._sync.transport import Response
 from kotoba_client.errors import KotobaError
 from kotoba_client.operations import Labels
 from kotoba_client.routing import Request
@@ -125,7 +125,7 @@ class Base:
         request = untimed(method, path, body, parameters or {}, repeatable=method != "POST")
         return msgspec.json.decode((self.ask(request)).content)
 
-    def ask(self, request: Request) -> httpx.Response:
+    def ask(self, request: Request) -> Response:
         """Send a request under its own retry policy and return the raw response."""
         return self._connection.ask(request, self._timeout_s)
 

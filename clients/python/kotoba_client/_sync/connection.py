@@ -1,23 +1,29 @@
 # Written by `make clients` from _async/connection.py; do not edit.
 
-"""HTTP transport: retries each request across servers until it succeeds or times out."""
+"""The retry loop: retries each request across servers until it succeeds or times out."""
 
 import os
 import ssl
 from base64 import b64encode
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from threading import Lock
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-import httpx
 import msgspec
 
 from kotoba_client._sync.admission import Admission
 from kotoba_client._sync.cypher_lines import collected
-from kotoba_client._sync.liveness import FROZEN_S, ProbingTransport
-from kotoba_client._sync.world import Event, Http, sleep, wait_for
+from kotoba_client._sync.liveness import FROZEN_S
+from kotoba_client._sync.transport import (
+    NOT_SENT,
+    ConnectError,
+    Response,
+    Transport,
+    TransportError,
+)
+from kotoba_client._sync.world import Event, sleep, wait_for
 from kotoba_client.database_paths import database_path, path_in
 from kotoba_client.errors import (
     Forbidden,
@@ -30,6 +36,7 @@ from kotoba_client.errors import (
     Unreachable,
     error_of_answer,
 )
+from kotoba_client.messages import CONNECT_S, Message
 from kotoba_client.routing import Attempts, Cluster, Place, Request
 
 if TYPE_CHECKING:
@@ -39,14 +46,10 @@ __all__ = ["Connection", "Tls"]
 
 Tls: TypeAlias = ssl.SSLContext | str | os.PathLike[str] | None
 
-CONNECT_S: Final = 2.0
 ON_THE_WAY_S: Final = 1.0
 """Added to the server-side timeout so that the server's own timeout response can arrive."""
 PARSED_BYTES_PER_S: Final = 2 << 20
 """A busy server parses a body at this rate, before the server-side timeout starts."""
-IDLE_S: Final = 60.0
-"""Keep-alive expiry. Servers close idle connections after 75 s."""
-NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 SESSION: Final = "Kotoba-Session"
 STATUS: Final = Request(method="GET", path="/v1/status", repeatable=True, timed=False)
 
@@ -90,7 +93,7 @@ class Connection:
         self._on_retry = on_retry
         self._admission = Admission()
         self._meeting: Event | None = None
-        self._http = Http(transport=ProbingTransport(self.tls, IDLE_S), trust_env=False)
+        self._transport = Transport(self.tls)
         self.sockets: set[ClientConnection] = set()
         """The open WebSockets of subscriptions."""
 
@@ -108,9 +111,9 @@ class Connection:
     def close(self) -> None:
         for socket in self.sockets.copy():
             socket.close()
-        self._http.close()
+        self._transport.close()
 
-    def ask(self, request: Request, timeout_s: float) -> httpx.Response:
+    def ask(self, request: Request, timeout_s: float) -> Response:
         """Send a request with retries and return the successful response. Raises KotobaError."""
         with self._admission.admitted():
             if timeout_s:  # a single attempt needs no server discovery
@@ -152,25 +155,24 @@ class Connection:
             return
         self.meet(CONNECT_S)
         try:
-            patience = httpx.Timeout(STATUS.answer_s, connect=CONNECT_S)
-            answer = self._http.get(
-                f"{url}{STATUS.path}", headers=self.auth_header, timeout=patience
-            )
+            message = Message("GET", url, STATUS.path, self.auth_header, STATUS.answer_s)
+            answer = self._transport.send(message)
             ours = msgspec.json.decode(answer.content)["cluster_id"] == self.cluster.id
-        except httpx.TransportError, msgspec.DecodeError, KeyError, TypeError:
+        except TransportError, msgspec.DecodeError, KeyError, TypeError:
             ours = False
         if not ours:
-            raise httpx.ConnectError(f"there is no server of this cluster at {url}")
+            raise ConnectError(f"there is no server of this cluster at {url}")
         self.cluster.answered(url)
 
-    def _ask(self, request: Request, timeout_s: float, path: str) -> httpx.Response:
+    def _ask(self, request: Request, timeout_s: float, path: str) -> Response:
         attempts = Attempts(self.cluster, request, timeout_s, monotonic())
         while True:
             place = attempts.place(monotonic())
             try:
-                self.recognise(place.url)
+                if not self.cluster.knows(place.url):
+                    self.recognise(place.url)
                 response = self._send(request, place, path)
-            except httpx.TransportError as error:
+            except TransportError as error:
                 why: KotobaError = Unreachable(place.url, error)
                 if _is_untrusted(error):
                     raise why from error
@@ -179,19 +181,19 @@ class Connection:
             else:
                 if response.is_success or response.status_code in request.accept:
                     attempts.answered(monotonic())
-                    self._see(response.headers)
+                    self._see(response.headers.get(SESSION, ""))
                     return response
                 why = problem = _problem(response)
                 if isinstance(problem, HistoryLost):
                     self.session = ""
                 if isinstance(problem, ResultLost):
-                    self._see({SESSION: problem.problem.timestamp or ""})
+                    self._see(problem.problem.timestamp or "")
                 pause_s = attempts.refused(problem, monotonic())
             if self._on_retry is not None and self.cluster.knows(place.url):
                 self._on_retry(why)
             sleep(pause_s)
 
-    def _send(self, request: Request, place: Place, path: str) -> httpx.Response:
+    def _send(self, request: Request, place: Place, path: str) -> Response:
         headers = dict(self.auth_header)
         if self.session:
             headers[SESSION] = self.session
@@ -204,32 +206,33 @@ class Connection:
         content = request.content_at(place)
         wait_s = FROZEN_S if request.open_ended else place.answer_s + ON_THE_WAY_S
         wait_s += len(content or b"") // PARSED_BYTES_PER_S
-        built = self._http.build_request(
+        message = Message(
             request.method,
-            place.url + path,
-            params=request.parameters_at(place) or None,
-            content=content,
-            headers=headers,
-            timeout=httpx.Timeout(
-                wait_s, read=None if request.open_ended else wait_s, connect=CONNECT_S
-            ),
+            place.url,
+            path,
+            headers,
+            wait_s,
+            request.parameters_at(place),
+            content,
+            request.open_ended,
+            request.streamed,
         )
-        response = self._http.send(built, stream=request.streamed)
+        response = self._transport.send(message)
         if request.streamed and not response.is_success:
             response.read()
         elif request.collected_bytes_max:
             return collected(response, request.collected_bytes_max)
         return response
 
-    def _see(self, headers: Mapping[str, str]) -> None:
+    def _see(self, timestamp: str) -> None:
         with self._seeing:
-            self.session = max(self.session, headers.get(SESSION, ""))
+            self.session = max(self.session, timestamp)
 
 
 def _sendable(text: str, name: str) -> str:
     """Validate a header value.
 
-    The httpx error for an invalid value looks like a server failure and reveals the secret.
+    A transport's error for an invalid value may look like a server failure, and reveals the secret.
     """
     if not (text and text.isascii() and text.isprintable() and text == text.strip()):
         raise ValueError(f"{name} must be printable ASCII, without white space at its ends")
@@ -252,6 +255,6 @@ def _is_untrusted(error: BaseException | None) -> bool:
     return error is not None
 
 
-def _problem(response: httpx.Response) -> ProblemError:
+def _problem(response: Response) -> ProblemError:
     retry_after = response.headers.get("Retry-After", "")
     return error_of_answer(response.status_code, response.content, retry_after)

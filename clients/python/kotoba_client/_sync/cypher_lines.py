@@ -5,20 +5,20 @@
 from collections.abc import Generator
 from io import BytesIO
 from typing import Any, Final
+from urllib.parse import urlsplit
 
-import httpx
 import msgspec
 
+from kotoba_client._sync.transport import ReadError, Response, TransportError, with_content
 from kotoba_client.cypher import Table
 from kotoba_client.errors import Truncated, Unreachable, error_of_answer
 
 __all__ = ["collected", "cypher_lines", "table_of"]
 
 _DECODER: Final = msgspec.json.Decoder()
-_OF_TRANSFER: Final = ("content-encoding", "transfer-encoding")
 
 
-def cypher_lines(response: httpx.Response) -> Generator[Any]:
+def cypher_lines(response: Response) -> Generator[Any]:
     """Yield the decoded lines of an unread response, and close it. Only rows are lists.
 
     Raises the error that the last line reports, Truncated if it says that rows are missing, and
@@ -40,14 +40,15 @@ def cypher_lines(response: httpx.Response) -> Generator[Any]:
                     is_complete = "statistics" in line
                 yield line
         if not is_complete:
-            raise httpx.ReadError("the response ended before the last row")
-    except httpx.TransportError as error:
-        raise Unreachable(str(response.url.copy_with(raw_path=b"")), error) from error
+            raise ReadError("the response ended before the last row")
+    except TransportError as error:
+        url = urlsplit(str(response.url))
+        raise Unreachable(f"{url.scheme}://{url.netloc}", error) from error
     finally:
         response.close()
 
 
-def collected(response: httpx.Response, bytes_max: int) -> httpx.Response:
+def collected(response: Response, bytes_max: int) -> Response:
     """Read an unread response. Return it with its content, or else the error that ends it.
 
     A broken stream raises a TransportError, so every failure is retried as that of a plain request.
@@ -67,20 +68,19 @@ def collected(response: httpx.Response, bytes_max: int) -> httpx.Response:
     is_whole_line = line[-1:] == b"\n" or response.headers.get("content-type") == "application/json"
     last = _DECODER.decode(line) if line[:1] == b"{" and is_whole_line else {}
     if problem := last.get("error"):
-        return httpx.Response(problem["status"], json=problem)
+        return with_content(response, problem["status"], msgspec.json.encode(problem))
     if "statistics" not in last:
-        raise httpx.ReadError("the response ended before the last row")
+        raise ReadError("the response ended before the last row")
     return response
 
 
-def _read_within(response: httpx.Response, bytes_max: int) -> httpx.Response:
+def _read_within(response: Response, bytes_max: int) -> Response:
     body = BytesIO()
     for data in response.iter_bytes():
         body.write(data)
         if body.tell() > bytes_max:
             raise Truncated("result_bytes_max")
-    headers = {name: value for name, value in response.headers.items() if name not in _OF_TRANSFER}
-    return httpx.Response(response.status_code, headers=headers, content=body.getvalue())
+    return with_content(response, response.status_code, body.getvalue())
 
 
 def table_of(content: bytes) -> Table:

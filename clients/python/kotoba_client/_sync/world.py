@@ -1,4 +1,4 @@
-"""I/O and concurrency primitives for threads. ``_async/world.py`` has the same interface."""
+"""Concurrency primitives for threads. ``_async/world.py`` has the same interface."""
 
 import threading
 import time
@@ -7,15 +7,10 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import TypeAlias
 
-import httpcore
-import httpx
-
-__all__ = ["Event", "Http", "Network", "Source", "each", "in_order", "sleep", "wait_for"]
+__all__ = ["Event", "Source", "each", "in_order", "sleep", "wait_for"]
 
 
 Event: TypeAlias = threading.Event
-Http: TypeAlias = httpx.Client
-Network: TypeAlias = httpcore.SyncBackend
 type Source[T] = Iterable[T]
 
 sleep = time.sleep
