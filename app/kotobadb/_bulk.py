@@ -25,6 +25,8 @@ from kotoba_client import (
     NotFound,
 )
 from kotoba_client._async.connection import AsyncConnection
+from kotoba_client._async.transport import ConnectError, Response
+from kotoba_client.routing import Place, Request
 from kotoba_client.row_batches import Batch, End, batches_of, comparable
 from kotoba_client.values import to_json
 from kotoba_server.command_errors import CommandFailed
@@ -112,7 +114,12 @@ class _Connection(AsyncConnection):
         self._opened = opened
 
     async def recognise(self, url: str) -> None:
-        self._opened.follow_server(self.cluster, url)
+        if moved := self._opened.follow_server(self.cluster, url):
+            raise ConnectError(moved)
+
+    async def _send(self, request: Request, place: Place, path: str) -> Response:
+        await self.recognise(place.url)
+        return await super()._send(request, place, path)
 
 
 async def _run(

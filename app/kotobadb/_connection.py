@@ -3,14 +3,14 @@
 import atexit
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
-import httpx
-
 from kotoba_client import KotobaError, ProblemError
+from kotoba_client._sync.channel import Channel
 from kotoba_client._sync.connection import Connection
+from kotoba_client._sync.transport import ConnectError, Response, Transport
 from kotoba_client.routing import Cluster, Request
 
 if sys.platform == "win32":
@@ -31,6 +31,27 @@ class OpenFailed(KotobaError):
     __module__ = "kotobadb"
 
 
+class _VerifyingTransport(Transport):
+    """Verifies the server for each new connection: the port of a dead one may be anybody's now.
+
+    An established connection needs no check, because it ends with the server's process.
+    """
+
+    def __init__(self, recognise: Callable[[str], None]) -> None:
+        super().__init__(None)
+        self._recognise = recognise
+
+    def _connect(self, url: str) -> Channel:
+        self._recognise(url)
+        channel = super()._connect(url)
+        try:
+            self._recognise(url)  # the server may have died meanwhile
+        except BaseException:
+            channel.close()
+            raise
+        return channel
+
+
 class OpenedConnection(Connection):
     def __init__(
         self,
@@ -42,9 +63,14 @@ class OpenedConnection(Connection):
         self.folder = None if path is None else os.path.realpath(os.path.expanduser(path))
         with _public_errors(), self._naming_own_openers():
             opener = MemoryOpener(settings) if path is None else FolderOpener(path, settings, warn)
-            super().__init__([opener.endpoints().http_url], opener.key, None, None, None)
+            url = opener.endpoints().http_url
         self._opener, self.key = opener, opener.key
+        self._begin([url], None)
         _OPEN.add(self)
+
+    def _begin(self, urls: Sequence[str], session: str | None) -> None:
+        super().__init__(urls, self.key, None, session, None)
+        self._transport = _VerifyingTransport(self.recognise)
 
     @contextmanager
     def _naming_own_openers(self) -> Iterator[None]:
@@ -63,10 +89,16 @@ class OpenedConnection(Connection):
         return f"{self._place}, {self.cluster.given[0] if self in _OPEN else 'closed'}"
 
     def endpoints(self) -> Endpoints:
+        self._require_open()
+        with _public_errors():
+            return self._opener.endpoints()
+
+    def _require_open(self) -> None:
+        """Refuse a graph that was closed or moved. Its server takes a moment to notice a move."""
         if self not in _OPEN:
             raise OpenFailed("this graph was closed; open it again")
         with _public_errors():
-            return self._opener.endpoints()
+            self._opener.require_in_place()
 
     @contextmanager
     def loading(self) -> Iterator[None]:
@@ -75,8 +107,9 @@ class OpenedConnection(Connection):
         with _public_errors(), self._opener.loading():
             yield
 
-    def ask(self, request: Request, timeout_s: float) -> httpx.Response:
+    def ask(self, request: Request, timeout_s: float) -> Response:
         """Reword the server's advice: its options are keyword arguments of ``open`` here."""
+        self._require_open()
         if request.everywhere and isinstance(request.body, bytes):  # a batch of writes
             require_room(self.folder, len(request.body))
         try:
@@ -90,13 +123,15 @@ class OpenedConnection(Connection):
             raise
 
     def recognise(self, url: str) -> None:
-        self.follow_server(self.cluster, url)
+        if moved := self.follow_server(self.cluster, url):
+            raise ConnectError(moved)
 
-    def follow_server(self, cluster: Cluster, url: str) -> None:
-        """Look for the server before each attempt: the port of a dead one may be anybody's now."""
-        if url != (current := self.endpoints().http_url):
-            cluster.given = [current]
-            raise httpx.ConnectError(f"the server has moved to {current}")
+    def follow_server(self, cluster: Cluster, url: str) -> str | None:
+        """Look for the server. If it is not at ``url``, tell ``cluster``, and return the reason."""
+        if url == (current := self.endpoints().http_url):
+            return None
+        cluster.given = [current]
+        return f"the server has moved to {current}"
 
     def close(self) -> None:
         _OPEN.discard(self)
@@ -105,7 +140,7 @@ class OpenedConnection(Connection):
             self._opener.close()
 
     def leave_sockets_to_parent(self) -> None:
-        super().__init__(self.cluster.given, self.key, None, self.session, None)
+        self._begin(self.cluster.given, self.session)
 
 
 @contextmanager

@@ -117,7 +117,7 @@ class SharedFolder:
     def contains(self, name: str, file: IO[bytes]) -> bool:
         """Return False if the folder was moved or deleted since ``file`` was opened."""
         try:
-            return os.path.samestat(os.stat(self.state / name), os.fstat(file.fileno()))
+            return os.path.samestat(os.stat(f"{self.state}/{name}"), os.fstat(file.fileno()))
         except FileNotFoundError, NotADirectoryError:
             return False
 

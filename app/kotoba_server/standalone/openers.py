@@ -51,6 +51,9 @@ class MemoryOpener:
             raise CannotOpen("the server has ended, and with it the graph in memory")
         return self._endpoints
 
+    def require_in_place(self) -> None:
+        """Do nothing, since there is no folder to move."""
+
     def loading(self) -> AbstractContextManager[object]:
         """Make the threads of the owner take turns. The server ends with it, and so its load."""
         return self._loading if os.getpid() == self._owner else nullcontext()
@@ -91,6 +94,11 @@ class FolderOpener:
         with _os_errors(self._folder.path):
             return self._attach().endpoints
 
+    def require_in_place(self) -> None:
+        with _os_errors(path := self._folder.path):
+            if not self._folder.contains("openers", self._hold):
+                raise CannotOpen(f"{path} was moved or deleted while it was open")
+
     @contextmanager
     def loading(self) -> Iterator[None]:
         """Wait for other loads, and show the server that this one is alive."""
@@ -112,7 +120,8 @@ class FolderOpener:
 
     def _attach(self) -> Manifest:
         folder = self._folder
-        while folder.contains("openers", self._hold):
+        while True:
+            self.require_in_place()
             with folder.open("server") as server:
                 if is_held(server):
                     manifest = Manifest.parse(server.read())
@@ -122,7 +131,6 @@ class FolderOpener:
             if manifest is not None:
                 return self._reachable(manifest)
             time.sleep(_POLL_S)  # another opener is starting the server
-        raise CannotOpen(f"{folder.path} was moved or deleted while it was open")
 
     def _reachable(self, manifest: Manifest) -> Manifest:
         served, path = manifest.folder or "", self._folder.path

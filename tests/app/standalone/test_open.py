@@ -16,6 +16,7 @@ import pytest
 
 import kotobadb
 from kotoba_client import Client, Forbidden
+from kotoba_client._sync import transport
 from kotoba_server.standalone.folder import SharedFolder
 from tests.app.standalone.observed import servers_of
 from tests.formats.folder import opened, unpack
@@ -129,6 +130,31 @@ def test_a_killed_server_returns_with_its_settings_and_if_possible_its_ports(tmp
             stranger.setblocking(False)
             with pytest.raises(BlockingIOError):  # it was never sent the key
                 stranger.accept()
+
+
+def test_only_a_new_connection_looks_for_the_server(tmp_path, monkeypatch):
+    with kotobadb.open(tmp_path) as db:
+        count(db)
+        monkeypatch.setattr(SharedFolder, "open", Mock(side_effect=AssertionError))
+        assert count(db) == 0
+        monkeypatch.undo()
+
+
+def test_a_stranger_that_takes_the_port_after_the_check_is_sent_nothing(tmp_path, monkeypatch):
+    connect, strangers = transport.connect, []
+
+    def kill_and_connect(origin, tls):
+        if not strangers:
+            os.kill(*servers_of(tmp_path), signal.SIGKILL)
+            strangers.append(eventually(lambda: listener_at(f"http://x:{origin.port}"), 60))
+            eventually(lambda: not servers_of(tmp_path), 60)
+        return connect(origin, tls)
+
+    monkeypatch.setattr(transport, "connect", kill_and_connect)
+    with kotobadb.open(tmp_path) as db:
+        assert count(db) == 0
+    with strangers[0] as stranger, stranger.accept()[0] as connection:
+        assert connection.recv(1) == b""
 
 
 def test_a_server_whose_liveness_file_is_deleted_is_replaced(tmp_path):
