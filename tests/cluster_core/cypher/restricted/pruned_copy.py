@@ -44,6 +44,7 @@ MATCH (n) RETURN count(*)
 MATCH ()-[r]->() RETURN count(*)
 MATCH ()-[r:R]->() RETURN count(*)
 MATCH (n) RETURN elementId(n), labels(n), size(keys(n)), n.i, n.m
+MATCH (n) RETURN elementId(n), apoc.label.exists(n, 'A'), apoc.any.property(n, 'i')
 MATCH (n) RETURN properties(n), n {.*}, [key IN ['i', 's'] | n[key]]
 MATCH (n) RETURN vector.similarity.euclidean(n.v, [1.0, 2.0])
 MATCH (n:A) WHERE n.i IS NULL RETURN count(*)

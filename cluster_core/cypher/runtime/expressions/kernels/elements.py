@@ -107,6 +107,17 @@ async def _id(run: ExecutionContext, vector: Vector) -> Vector | None:
     return Numbers(ids.astype(np.int64), vector.nulls())
 
 
+async def _id_of(kind: type, run: ExecutionContext, vector: Vector) -> Vector | None:
+    return await _id(run, vector) if type(vector) is kind else None
+
+
+def _has_label(nodes: Vector, label: Vector) -> Vector | None:
+    if type(nodes) is not Nodes or type(label) is not Scalar or type(label.value) is not str:
+        return None
+    has_it = np.array([False, *(label.value in names for names in nodes.table.kinds.names[1:])])
+    return Numbers(has_it.take(gather(nodes.table.kind, nodes.rows())))
+
+
 def _entry(maps: Vector, key: Vector) -> Vector | None:
     if type(key) is not Scalar or type(name := key.value) is not str:
         return None
@@ -149,4 +160,11 @@ TABLE: Final[Table] = {
     "type": _type,
     "startnode": partial(_end, True),
     "endnode": partial(_end, False),
+    "apoc.label.exists": _has_label,
+    "apoc.node.id": partial(_id_of, Nodes),
+    "apoc.node.labels": _labels,
+    "apoc.rel.id": partial(_id_of, Relationships),
+    "apoc.rel.type": _type,
+    "apoc.rel.startnode": partial(_end, True),
+    "apoc.rel.endnode": partial(_end, False),
 }
