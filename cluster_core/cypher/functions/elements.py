@@ -13,9 +13,9 @@ __all__ = ["TABLE", "id_of", "properties_of"]
 
 def properties_of(value: Element | dict[str, Datum]) -> dict[str, Datum]:
     """As in Neo4j, a deleted node has no properties, while a deleted relationship is an error."""
-    if isinstance(value, Node):
-        return value.remaining_properties()
-    return value.current_properties() if isinstance(value, Element) else value
+    if isinstance(value, dict):
+        return value
+    return value.remaining_properties() if type(value) is Node else value.current_properties()
 
 
 def _cid(context: FunctionContext, element: Element) -> str:
@@ -63,9 +63,21 @@ TABLE: Final = (
         body=lambda context, _: context.database,
         needs_context=True,
     ),
-    Function("properties", (_KEYED,), Kind.MAP, body=properties_of, reads_records=True),
     Function(
-        "keys", (_KEYED,), Kind.LIST, body=lambda it: [*properties_of(it)], reads_records=True
+        "properties",
+        (_KEYED,),
+        Kind.MAP,
+        body=properties_of,
+        reads_records=True,
+        is_constant_time=True,
+    ),
+    Function(
+        "keys",
+        (_KEYED,),
+        Kind.LIST,
+        body=lambda it: [*properties_of(it)],
+        reads_records=True,
+        is_constant_time=True,
     ),
     Function("type", (Kind.RELATIONSHIP,), Kind.STRING, body=lambda it: it.type),
     Function("startNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.source),

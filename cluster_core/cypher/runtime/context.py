@@ -68,7 +68,7 @@ _VECTOR_SHARE: Final = 16
 """The values of one vector may take one in so many bytes of the statement's memory."""
 _SPARE_SHARE: Final = 8
 _SHORT_LIST: Final = 16
-_LARGE_BYTES: Final = 1_024
+_LARGE_BYTES: Final = 400
 _LARGE_MAX: Final = 8
 WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
 
@@ -287,6 +287,8 @@ class ExecutionContext:
 
     def weigh(self, value: Datum) -> int:
         """Return the weight of ``value``. A large one that many rows share is weighed once."""
+        if type(value) is str and value.isascii():
+            return ITEM_BYTES + len(value)
         if (known := self._large.get(id(value))) is not None and known.length == len(value):
             return known.size_bytes
         if (size := weight(value)) > _LARGE_BYTES:

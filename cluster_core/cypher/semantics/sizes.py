@@ -15,7 +15,7 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
-from cluster_core.graph.model.float_lists import PACKED_ITEMS_MIN, is_vector
+from cluster_core.graph.model.float_lists import is_vector
 
 __all__ = [
     "DEPTH_MAX",
@@ -44,10 +44,13 @@ _bytes_max: Final = ContextVar("value_bytes_max", default=LimitConfig().cypher_v
 DEPTH_MAX: Final = 64
 """Maximum nesting depth of lists and maps, which are traversed recursively."""
 
-_FLAT_ENTRIES_MAX: Final = 32
+_SMALL_ENTRIES_MAX: Final = 32
+_SMALL_DEPTH_MAX: Final = 2
+_EMBEDDING_ITEMS_MIN: Final = 64
 _CHARACTER_BYTES_MAX: Final = 4
 _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
+_SIZED: Final = _TEXTS | _NESTING
 _WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
 """The size of a non-ASCII string object without its characters and their terminator."""
 
@@ -135,27 +138,24 @@ def weight(value: Datum) -> int:
     kind = type(value)
     if kind not in _NESTING:
         return ITEM_BYTES + text_bytes(value) if kind in _TEXTS else ITEM_BYTES
-    if kind is dict and len(value) <= _FLAT_ENTRIES_MAX and (flat := _flat_weight(value)):
-        require_room(flat)
-        return flat
-    if kind is list and len(value) <= _FLAT_ENTRIES_MAX and (flat := _flat_list_weight(value)):
-        require_room(flat)
-        return flat
-    total, level = ITEM_BYTES, [value]
+    if kind is not Path and (small := _small_weight(value, _SMALL_DEPTH_MAX)):
+        require_room(small)
+        return small
+    total, level, kinds = ITEM_BYTES, [value], {kind}
     for _ in range(DEPTH_MAX):
         total += ITEM_BYTES * sum(map(len, level))
         require_room(total)
-        items = _contents(level)
+        items = _contents(level, kinds)
         kinds = set(map(type, items))
         if not kinds.isdisjoint(_TEXTS):
-            texts = items if kinds <= _TEXTS else _of_types(items, _TEXTS)
+            texts = _of_types(items, _TEXTS, kinds)
             total += sum(map(len, texts))
             require_room(total)  # first, because measuring the widths copies the strings
             total += _widening_bytes(texts)
             require_room(total)
         if kinds.isdisjoint(_NESTING):
             return total
-        level = items if kinds <= _NESTING else _of_types(items, _NESTING)
+        level, kinds = _of_types(items, _NESTING, kinds), kinds & _NESTING
         total += INNER_BYTES * len(level)
     detail = f"lists and maps may be nested at most {DEPTH_MAX} deep: flatten the value"
     raise TooLarge(detail, limit=DEPTH_MAX)
@@ -170,39 +170,33 @@ def scalars_weight(values: list[Datum]) -> int | None:
     return ITEM_BYTES * len(values) + sum(map(len, texts))
 
 
-def _flat_weight(entries: dict[str, Datum]) -> int:
-    """Weigh a map of scalars with ASCII text, such as a row of a batch; return 0 for any other."""
-    total = ITEM_BYTES * (1 + len(entries))
-    for key, value in entries.items():
-        kind = type(value)
-        if kind in _NESTING or not key.isascii():
-            return 0
-        if kind in _TEXTS:
-            if kind is str and not value.isascii():
-                return 0
-            total += len(value)
-        total += len(key)
-    return total
-
-
-def _flat_list_weight(items: list[Datum]) -> int:
-    """Like :func:`_flat_weight`, for a list."""
-    total = ITEM_BYTES * (1 + len(items))
-    for item in items:
+def _small_weight(value: list[Datum] | dict[str, Datum], depth: int) -> int:
+    """Weigh a few values with ASCII text, such as a row of a batch; return 0 for any other."""
+    if len(value) > _SMALL_ENTRIES_MAX:
+        return 0
+    total = ITEM_BYTES * (1 + len(value))
+    for item in (*value, *value.values()) if type(value) is dict else value:
         if (kind := type(item)) is str and item.isascii():
             total += len(item)
-        elif kind in _NESTING or kind in _TEXTS:
-            return 0
+        elif kind in _SIZED:
+            is_small = depth and (kind is list or kind is dict)
+            if not (inner := is_small and _small_weight(item, depth - 1)):
+                return 0
+            total += inner - ITEM_BYTES + INNER_BYTES
     return total
 
 
-def _of_types(values: list[Datum], types: Set[type]) -> list[Datum]:
-    return list(compress(values, map(types.__contains__, map(type, values))))
+def _of_types(values: list[Datum], wanted: Set[type], present: Set[type]) -> list[Datum]:
+    if present <= wanted:
+        return values
+    if present.isdisjoint(wanted):
+        return []
+    return list(compress(values, map(wanted.__contains__, map(type, values))))
 
 
-def _contents(level: list[Datum]) -> list[Datum]:
+def _contents(level: list[Datum], kinds: Set[type]) -> list[Datum]:
     """Return the items, keys and values of lists and maps. An embedding has only numbers."""
-    lists, maps = _of_types(level, {list}), _of_types(level, {dict})
-    if max(map(len, lists), default=0) >= PACKED_ITEMS_MIN:
+    lists, maps = _of_types(level, {list}, kinds), _of_types(level, {dict}, kinds)
+    if max(map(len, lists), default=0) >= _EMBEDDING_ITEMS_MIN:
         lists = list(filterfalse(is_vector, lists))
     return list(chain.from_iterable(chain(lists, maps, map(dict.values, maps))))

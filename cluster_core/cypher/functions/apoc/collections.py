@@ -210,7 +210,7 @@ def _zip(first: _List, second: _List) -> _List:
     if not second:
         return []
     require_room(6 * ITEM_BYTES * len(first))
-    return list(map(list, zip(first, chain(second, repeat(None)), strict=False)))
+    return [[one, other] for one, other in zip(first, chain(second, repeat(None)), strict=False)]
 
 
 def _set(items: _List | None, index: int | None, value: Datum) -> _List | None:

@@ -28,6 +28,7 @@ _TOKEN: Final = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE_OR_QUOTE: Final = re.compile(r'\\(.)|"', re.DOTALL)
+_LONG_NUMBER: Final = re.compile(r"[0-9]{19}")
 _NUMBERS: Final = {"+Infinity": "Infinity", "+INF": "Infinity", "-INF": "-Infinity"}
 
 
@@ -48,7 +49,8 @@ def parse_json(meter: Meter, text: str) -> Datum:
         raise argument_error(f"this string is not valid JSON: {error}") from None
     except RecursionError:
         raise argument_error(f"JSON may be nested at most {DEPTH_MAX} deep") from None
-    _require_small_integers(bounded(value))
+    if _LONG_NUMBER.search(text):
+        _require_small_integers(bounded(value))
     return value
 
 

@@ -128,7 +128,7 @@ def _groups(items: _List, key: Datum) -> dict[str, _List]:
     groups: dict[str, _List] = {}
     size = 0
     for item in items:
-        if isinstance(item, dict | Element) and (value := entries_of(item).get(key)) is not None:
+        if isinstance(item, (dict, Element)) and (value := entries_of(item).get(key)) is not None:
             require_room(size := size + len(name := _key(value)))
             groups.setdefault(name, []).append(item)
     return groups

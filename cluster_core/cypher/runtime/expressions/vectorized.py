@@ -162,7 +162,10 @@ class Operation(BatchEvaluator):
             parts = operands if count <= BATCH else [it.take(places) for it in operands]
             values += await self.of_columns(run, parts, [it.values() for it in parts], len(places))
             run.require_short(count, passing)
-        return Objects(values)
+        if count < KERNEL_ROWS_MIN:
+            return Objects(values)
+        await run.spend(count // _STRINGS_PER_WORK)
+        return typed_values(values)
 
     async def of_columns(
         self, run: ExecutionContext, operands: list[Vector], columns: list[list[Datum]], count: int

@@ -63,6 +63,8 @@ READS = [
     "MATCH (n:A) CALL apoc.cypher.run('MATCH (n)--(m) RETURN m.s AS s', {n: n}) YIELD value"
     " RETURN n.k, value.s",
     "MATCH (n) WITH count(n) AS n CALL db.labels() YIELD label RETURN label",
+    "MATCH (n) OPTIONAL MATCH (n)-->(m) RETURN n.k, apoc.label.exists(m, 'A'), apoc.node.labels(m)",
+    "MATCH ()-[r]->() RETURN apoc.rel.type(r), apoc.rel.startNode(r).k, apoc.rel.endNode(r).k",
 ]
 BOUND_READS = [
     "MATCH (a)-[o]-(n) RETURN a.s, o.s, n.s, labels(n)",

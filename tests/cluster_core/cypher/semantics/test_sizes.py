@@ -26,7 +26,7 @@ def test_a_short_list_weighs_what_the_general_traversal_finds(monkeypatch):
     random, items = Random(49), [1, 2.5, True, None, "", "text", EMOJI, b"x", [1], {"a": 1}]
     lists = [random.choices(items, k=random.randrange(5)) for _ in range(200)]
     weights = list(map(sizes.weight, lists))
-    monkeypatch.setattr(sizes, "_FLAT_ENTRIES_MAX", -1)
+    monkeypatch.setattr(sizes, "_SMALL_ENTRIES_MAX", -1)
     assert weights == list(map(sizes.weight, lists))
 
 
