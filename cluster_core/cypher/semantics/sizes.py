@@ -15,7 +15,6 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
-from cluster_core.graph.model.float_lists import is_vector
 
 __all__ = [
     "DEPTH_MAX",
@@ -195,8 +194,8 @@ def _of_types(values: list[Datum], wanted: Set[type], present: Set[type]) -> lis
 
 
 def _contents(level: list[Datum], kinds: Set[type]) -> list[Datum]:
-    """Return the items, keys and values of lists and maps. An embedding has only numbers."""
+    """Return the items, keys and values of lists and maps. A long list of numbers has no more."""
     lists, maps = _of_types(level, {list}, kinds), _of_types(level, {dict}, kinds)
     if max(map(len, lists), default=0) >= _EMBEDDING_ITEMS_MIN:
-        lists = list(filterfalse(is_vector, lists))
+        lists = list(filterfalse(_are_numbers, lists))
     return list(chain.from_iterable(chain(lists, maps, map(dict.values, maps))))

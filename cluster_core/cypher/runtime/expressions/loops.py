@@ -258,6 +258,12 @@ class Reduce(_Loop):
     ) -> list[Datum]:
         going = [(row, items) for row, items in zip(rows, lists, strict=True) if items]
         turn, passing = 0, run.passing_bytes
+        if len(going) == 1:  # a batch of one row would cost more than most steps
+            row, items = going.pop()
+            for row[self.slot] in items:
+                run.passing_bytes = passing
+                row[self.accumulator] = await self.step.value(run, row)
+                await run.spend(2)
         while going:
             for row, items in going:
                 row[self.slot] = items[turn]
