@@ -83,11 +83,8 @@ class Linear:
                 start = position + len(raw[offset:begin].decode()) // width
                 position = start + len(raw[begin:finish].decode()) // width
             groups: list[str | None] = [text[start:position]]
-            if others:
-                groups += [
-                    None if group is None else group.decode()[width // 2 :: width]
-                    for group in map(match.group, others)
-                ]
+            for low, high in map(match.span, others):
+                groups.append(None if low < 0 else raw[low:high].decode()[width // 2 :: width])
             yield start, position, groups
             offset = finish
             if begin == finish:

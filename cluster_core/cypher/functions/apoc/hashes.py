@@ -13,12 +13,15 @@ from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, rea
 from cluster_core.cypher.functions.apoc.fingerprint_scope import FingerprintScope
 from cluster_core.cypher.functions.signatures import Meter
 from cluster_core.cypher.semantics.arithmetic import text_of
-from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship, kind_of
+from cluster_core.cypher.values import NESTED, Datum, Element, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.temporal import Temporal
 
 __all__ = ["TABLE"]
 
 _BYTES_PER_US: Final = 256
+_COMPOUND: Final = NESTED | {bytes}
+_DEFAULT_SCOPE: Final = FingerprintScope({})
+_EVERYTHING: Final = FingerprintScope({"strategy": "EAGER"})
 
 
 @cache
@@ -65,15 +68,20 @@ def _hash(algorithm: str, meter: Meter, values: list[Datum]) -> str:
 
 
 def _fingerprint(meter: Meter, subject: Datum, excluded_keys: Datum = ()) -> str:
-    config = {"strategy": "EAGER", "mapDisallowList": list(excluded_keys or ())}
-    return _fingerprinting(meter, subject, config)
+    if not excluded_keys:
+        return _checksum(meter, subject, _EVERYTHING)
+    return _fingerprinting(meter, subject, {"strategy": "EAGER", "mapDisallowList": excluded_keys})
 
 
 def _fingerprinting(meter: Meter, subject: Datum, config: Datum = None) -> str:
-    scope = FingerprintScope(entries_of(config))
+    options = entries_of(config)
+    return _checksum(meter, subject, FingerprintScope(options) if options else _DEFAULT_SCOPE)
 
+
+def _checksum(meter: Meter, subject: Datum, scope: FingerprintScope) -> str:
     def checksum(value: Datum) -> str:
-        return _digest(scope.algorithm, meter, parts(value)).upper()
+        texts = parts(value) if type(value) in _COMPOUND else [_spelled(meter, value)]
+        return _digest(scope.algorithm, meter, texts).upper()
 
     def parts(value: Datum) -> Iterator[str]:
         meter.charge(2)
@@ -89,6 +97,7 @@ def _fingerprinting(meter: Meter, subject: Datum, config: Datum = None) -> str:
             yield from parts([value.nodes, value.relationships])
         elif isinstance(value, dict):
             keys = _in_java_order(filter(scope.map_keys.admits, value))
+            meter.charge(2 * len(keys))
             yield from (key + checksum(value[key]) for key in keys)
         elif isinstance(value, list | bytes):
             for item in _items(value):
