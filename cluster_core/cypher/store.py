@@ -362,6 +362,12 @@ class Reads(Protocol):
         """
         ...
 
+    async def degrees(
+        self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> list[int]:
+        """Count what :meth:`expand` would yield for each of ``nodes``, which may repeat."""
+        ...
+
     async def prefetch_links(
         self, nodes: Iterable[EntityId], direction: Direction, types: tuple[str, ...] | None
     ) -> bool:

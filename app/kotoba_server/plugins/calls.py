@@ -50,6 +50,7 @@ def procedure_of(declared: Declaration, pool: Pool) -> Procedure:
         declared.description,
         *declared.defaults,
         batch_body=proxy.pages if is_function else None,
+        is_plugin_function=is_function,
         writes=declared.mode == "write",
         privilege="match",
         is_guard=not is_function,

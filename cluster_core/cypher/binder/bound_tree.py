@@ -176,12 +176,17 @@ class Nested(Expression):
     """If it is one pattern that imports nothing but one of its nodes, that node."""
 
     @property
-    def batched_call(self) -> CallProcedure | None:
-        """The call, if this stands for a function that has a ``batch_body``."""
-        match self.query.branches:
-            case [[CallProcedure(procedure) as call]] if procedure.batch_body is not None:
+    def function_call(self) -> CallProcedure | None:
+        """The call, if this stands for a function that runs as a procedure."""
+        match self.kind, self.query.branches:
+            case "FIRST", [[CallProcedure() as call]]:
                 return call
         return None
+
+    @property
+    def plugin_call(self) -> CallProcedure | None:
+        call = self.function_call
+        return call if call and call.procedure.is_plugin_function else None
 
 
 @dataclass(slots=True)

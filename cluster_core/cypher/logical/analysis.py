@@ -157,7 +157,7 @@ def parts_of(operator: Operator) -> Iterator[Operator]:
     for child in children(operator):
         yield from parts_of(child)
     for nested in nested_in(expressions_of(operator)):
-        for child in operators_of(nested.query) if nested.batched_call is None else ():
+        for child in operators_of(nested.query) if nested.plugin_call is None else ():
             yield from parts_of(child)
 
 
@@ -302,7 +302,7 @@ def is_barrier(operator: Operator, *, may_skip_calls: bool = False) -> bool:
     It has a write, a procedure, a file, a random function or a guard. A plugin's function may be
     random, so it counts too. A rule that neither repeats nor merges calls sets ``may_skip_calls``.
     """
-    is_function = isinstance(operator, CallProcedure) and operator.procedure.batch_body is not None
+    is_function = isinstance(operator, CallProcedure) and operator.procedure.is_plugin_function
     if not (_is_relational(operator) or (is_function and may_skip_calls)):
         return True
     calls = operator.aggregates if isinstance(operator, Projection) else ()

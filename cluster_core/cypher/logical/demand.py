@@ -19,7 +19,7 @@ from cluster_core.cypher.parser.clauses import SetProperties
 from cluster_core.cypher.parser.expressions import Binary, Call, Constant, Expression, Slot
 from cluster_core.scan.plan import OrderBy
 
-__all__ = ["Demand", "demand_at_end", "demands_on", "measured_slot"]
+__all__ = ["Demand", "demand_at_end", "demands_on", "lazy_consumers", "measured_slot"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +61,18 @@ def demands_on(clauses: list[Clause], last: Demand, dependencies: Dependencies) 
     for clause in reversed(clauses[1:]):
         demands.append(_on_input(clause, demands[-1].of_set(), dependencies))
     return demands[::-1]
+
+
+def lazy_consumers(clauses: list[Clause], *, is_last_lazy: bool) -> list[bool]:
+    """For each clause, return True if its consumer may act before it has all rows."""
+    are_lazy = [is_last_lazy]
+    for clause in reversed(clauses[1:]):
+        if not isinstance(clause, Projection):
+            are_lazy.append(are_lazy[-1])
+        else:
+            is_blocking = bool(clause.aggregates or clause.order)
+            are_lazy.append(not is_blocking and (clause.limit is not None or are_lazy[-1]))
+    return are_lazy[::-1]
 
 
 def demand_at_end(query: bound_tree.Query) -> Demand:

@@ -427,8 +427,8 @@ class Dependencies:
         return found
 
     def _of_nested(self, nested: Nested) -> Footprint:
-        """A batched function reads the graph only through the elements among its arguments."""
-        call = nested.batched_call
+        """A plugin's function reads the graph only through the elements among its arguments."""
+        call = nested.plugin_call
         if call is not None and not any(map(self._has_elements, call.arguments)):
             return self.of_values(call.arguments)
         return Footprint(is_serial=True).add(self._of_clauses(operators_of(nested.query)))

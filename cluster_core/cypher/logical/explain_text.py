@@ -165,7 +165,7 @@ class ExplainFormatter:
         return "…"
 
     def _nested(self, nested: Nested) -> str:
-        if call := nested.batched_call:
+        if call := nested.plugin_call:
             return f"{call.procedure.name}({self.all_of(call.arguments)})"
         return f"{nested.kind} {{ … }}"
 

@@ -108,7 +108,7 @@ def _may_copy_properties(procedure: Procedure) -> bool:
     """True for a plugin's function, a tree or an export. Dynamic Cypher reports its own reads."""
     gives_copies = not {Kind.MAP, Kind.STRING}.isdisjoint(procedure.gives.values())
     is_plain_read = not (procedure.writes or "params" in procedure.takes)
-    return procedure.batch_body is not None or (gives_copies and is_plain_read)
+    return procedure.is_plugin_function or (gives_copies and is_plain_read)
 
 
 type _FirstReads = Callable[[Shape], dict[str | None, int]]

@@ -61,9 +61,12 @@ _NULL: Final = vectorized.Operation([], (), Plain(lambda row, run: None), is_ran
 
 def evaluator_of(expression: Expression, builder: PlanBuilder) -> Evaluator:
     match expression:
-        case Nested("FIRST") if call := expression.batched_call:
+        case Nested() if call := expression.function_call:
             arguments = [evaluator_of(argument, builder) for argument in call.arguments]
-            return BatchedFunction(call.procedure, arguments, expression.start)
+            if call.procedure.is_plugin_function:
+                return BatchedFunction(call.procedure, arguments, expression.start)
+            builder.statement.has_order = True
+            return BatchedFunction(call.procedure, arguments, None)
         case Nested():
             return builder.statement.nested(expression, builder)
         case Frozen() | Unchanged() | Labelled() | PartPositions() | Prefilter():

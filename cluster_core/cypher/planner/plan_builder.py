@@ -146,6 +146,8 @@ class PlanBuilder:
     """False in a subplan that runs for one input row at a time."""
     feeds_writes: bool = False
     """The rows may reach a write, where the last one wins, so patterns keep their order."""
+    is_lazy: bool = False
+    """The consumer of the current clause may stop early, or acts on a row before it gets more."""
     tag: int | None = None
     """The :attr:`Subplan.tag`, if an operator has needed it."""
     write_order: WriteOrder | None = None
@@ -178,7 +180,7 @@ class PlanBuilder:
         builder = PlanBuilder(self.statement, self.rows, max(self.rows, 1.0))
         builder.order_slot = self.statement.slot() if batched else None
         builder.gets_batches = self.gets_batches and batched
-        builder.outer_write_orders = self.write_orders
+        builder.outer_write_orders, builder.is_lazy = self.write_orders, self.is_lazy
         self.inner.append(builder.operators)
         return builder
 

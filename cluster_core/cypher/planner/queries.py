@@ -15,10 +15,11 @@ from cluster_core.cypher.logical.analysis import (
     end_references,
     is_pure,
     is_repeatable,
+    is_volatile,
     slots_bound,
     slots_read,
 )
-from cluster_core.cypher.logical.demand import demand_at_end, demands_on
+from cluster_core.cypher.logical.demand import demand_at_end, demands_on, lazy_consumers
 from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
@@ -188,7 +189,9 @@ def _builder(
     )
     for branch in query.branches if query.writes else ():
         statement.end_uses.update(end_references(branch))
-    return PlanBuilder(statement, feeds_writes=query.writes)
+    return PlanBuilder(
+        statement, feeds_writes=query.writes, is_lazy=info.writes_in_transactions > 0
+    )
 
 
 def _fragment(split: Split, anchor: int, builder: PlanBuilder) -> None:
@@ -235,9 +238,10 @@ def _clauses(clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Deman
 def _in_turn(
     clauses: list[bound_tree.Clause], demands: list[Demand], builder: PlanBuilder
 ) -> Supply:
-    supply = Supply()
-    for clause, following, demand in zip(clauses, [*clauses[1:], None], demands, strict=False):
-        group = clause.group
+    supply, are_lazy = Supply(), lazy_consumers(clauses, is_last_lazy=builder.is_lazy)
+    steps = zip(clauses, [*clauses[1:], None], demands, are_lazy, strict=False)
+    for clause, following, demand, is_lazy in steps:
+        group, builder.is_lazy = clause.group, is_lazy
         builder.write_order = group and LastRowWins(group.key, group.position.index, group.is_first)
         supply = _clause(clause, following, demand, supply, builder)
         builder.rows = min(builder.rows, ROWS_MAX)
@@ -535,14 +539,13 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         inner.rows *= LIST_ITEMS if procedure.gives else 1
     operator = CallInTransactions if procedure.in_transactions else ProcedureCall
     stage: partial[Any] = partial(operator, procedure, arguments, call.yields)
-    if procedure.writes and procedure.prefetch is not None:
-        pairs = zip(call.arguments, procedure.takes.values(), strict=False)
-        is_stable = all(starmap(builder.statement.dependencies.is_stable, pairs))
-        stage = partial(stage, has_stable_arguments=is_stable)
+    filters_last = is_declared_eager(call) and not call.optional
+    if operator is ProcedureCall:
+        is_buffered = is_eager and (call.where is None or filters_last)
+        stage = partial(stage, **_call_options(call, builder, is_buffered=is_buffered))
     if procedure.writes:
         stage = partial(stage, assignment=builder.statement.key_reads.after(call.arguments))
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
-    filters_last = is_declared_eager(call) and not call.optional
     if call.where is not None and not filters_last:
         plan_filter([call.where], inner)
     if is_eager:
@@ -554,9 +557,24 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
         plan_filter([call.where], builder)
 
 
+def _call_options(
+    call: bound_tree.CallProcedure, builder: PlanBuilder, *, is_buffered: bool
+) -> dict[str, bool]:
+    """``is_buffered`` is True if no operator gets an output before all calls have ended."""
+    procedure, statement = call.procedure, builder.statement
+    if procedure.writes:
+        pairs = zip(call.arguments, procedure.takes.values(), strict=False)
+        is_stable = all(starmap(statement.dependencies.is_stable, pairs))
+        return {"has_stable_arguments": is_stable, "is_buffered": is_buffered}
+    may_run_ahead = not (builder.is_lazy or statement.call_loops)
+    is_stable = may_run_ahead and not any(map(is_volatile, call.arguments))
+    return {"has_stable_arguments": is_stable, "may_run_ahead": may_run_ahead}
+
+
 def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:
     inner, query = builder.branch(), nested.query
     evaluator: Evaluator
+    inner.is_lazy = nested.kind == "EXISTS"
     if is_shared := not nested.imports and is_repeatable(query):
         inner.rows = inner.inputs = 1.0
     if nested.kind == "COUNT":

@@ -1,5 +1,6 @@
 """The table of procedures that ``CALL`` can name."""
 
+from dataclasses import replace
 from typing import Final
 
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Aggregate, Signature
@@ -53,8 +54,13 @@ __all__ = [
     "user_defined_functions",
 ]
 
+_CONFINED: Final = (search, create, dijkstra, meta, nodes, paths, trees, type_properties)
+"""The modules all of whose procedures are confined."""
+
 PROCEDURES: Final[dict[str, Procedure]] = {
-    procedure.name: with_least_privilege(procedure)
+    procedure.name: with_least_privilege(
+        replace(procedure, is_confined=True) if subject in _CONFINED else procedure
+    )
     for subject in (
         *(administration, database, indexes, schema, search, settings, statistics),
         *(apoc_schema, apoc_util, create, merge, meta, paths, periodic, refactor),
@@ -87,7 +93,7 @@ PROCEDURES["apoc.help"] = help_procedure(PROCEDURES, all_functions)
 def is_user_defined(function: str) -> bool:
     """Test a lower-case name. As in Neo4j, APOC and GDS count: programs detect them that way."""
     procedure = GRAPH_FUNCTIONS.get(function)
-    is_plugin = procedure is not None and procedure.batch_body is not None
+    is_plugin = procedure is not None and procedure.is_plugin_function
     return is_plugin or function.startswith(("apoc.", "gds."))
 
 

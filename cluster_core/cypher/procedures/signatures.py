@@ -28,13 +28,16 @@ from cluster_core.cypher.store import Intent, Store
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = [
+    "Calls",
     "Invocation",
     "NodeColumns",
+    "Output",
     "Pages",
     "ProceduralAggregate",
     "Procedure",
     "Records",
     "RowCollector",
+    "batch_function",
     "built_in",
     "defaults_by_name",
     "function_signature",
@@ -63,6 +66,9 @@ class NodeColumns:
 Records: TypeAlias = Iterable[Sequence[Datum]]
 Pages: TypeAlias = AsyncGenerator[Records | NodeColumns]
 """A stream of records. The next page is requested only when the statement needs it."""
+Output: TypeAlias = list[Sequence[Datum]] | Pages
+Calls: TypeAlias = Sequence[Sequence[Datum]]
+"""The arguments for each row of a batch."""
 
 
 class Invocation(Protocol):
@@ -159,14 +165,22 @@ class Procedure:
     """The values of the ``optional`` arguments. Without them the body gets fewer arguments."""
     takes_invocation: bool = False
     """The body takes an :class:`Invocation` instead of the store."""
-    prefetch: Callable[[Store, list[list[Datum]]], Awaitable[dict[int, Datum] | None]] | None = None
+    prefetch: Callable[[Store, Calls], Awaitable[dict[int, Datum] | None]] | None = None
     """Gets the arguments of a batch of calls first, so that the store caches their lookups.
 
     It may predict the last output of some calls, by their index, for the lookups that follow.
     """
     batch_body: Callable[..., AsyncGenerator[list[Datum]]] | None = None
-    """For a plugin's function, which reads only its arguments. Takes an :class:`Invocation` and
-    rows of arguments, and yields their values in pages."""
+    """For a function: takes an :class:`Invocation` and rows of arguments, and yields their values
+    in pages."""
+    ahead: Callable[[Invocation, Calls], Awaitable[list[Output | None]]] | None = None
+    """Returns the output of each of a batch of calls, or None for one that may not be confined."""
+    is_confined: bool = False
+    """A call has no effect outside its statement, so it may run ahead of the later clauses."""
+    loads_arguments: bool = False
+    """A call reads the records of the elements among its arguments."""
+    is_plugin_function: bool = False
+    """Such a function reads only its arguments."""
     in_transactions: bool = False
     """It commits batches by itself, like ``CALL { … } IN TRANSACTIONS``."""
     may_batch: bool = False
@@ -299,6 +313,25 @@ def built_in(
     """Declare a procedure that takes an :class:`Invocation`, and ``defaults`` at its end."""
     options |= {"optional": len(defaults), "defaults": defaults, "takes_invocation": True}
     return Procedure(name, takes, gives, body, description, **options)
+
+
+def batch_function(
+    name: str,
+    takes: Mapping[str, Kind],
+    gives: Kind,
+    values: Callable[[Invocation, Calls], Awaitable[list[Datum]]],
+    description: str,
+    *defaults: Datum,
+) -> Procedure:
+    """Declare a function that computes its ``values`` for a batch of calls at once."""
+
+    async def body(call: Invocation, *arguments: Datum) -> Records:
+        return [await values(call, [arguments])]
+
+    async def pages(call: Invocation, calls: Calls) -> AsyncGenerator[list[Datum]]:
+        yield await values(call, calls)
+
+    return built_in(name, takes, {"value": gives}, body, description, *defaults, batch_body=pages)
 
 
 def graph_scan_cost(nodes: float, relationships: float) -> float:

@@ -121,6 +121,7 @@ TABLE: Final = (
             f"{action} a property, without losing a concurrent change.",
             5,
             writes=True,
+            loads_arguments=True,
         )
         for name, operands, body, action in _ATOMIC
     ),
@@ -133,6 +134,7 @@ TABLE: Final = (
             "Locks the elements against changes until the transaction ends.",
             writes=not name.startswith("read."),
             is_guard=True,
+            loads_arguments=True,
         )
         for name, kinds in _LOCKS.items()
     ),

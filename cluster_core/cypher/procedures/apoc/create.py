@@ -115,6 +115,7 @@ _SUBJECTS: Final[tuple[tuple[Of, str, str, str, dict[str, Kind]], ...]] = (
     ("edges", "Rel", "rels", "relationships", _REL),
 )
 _writing: Final = partial(built_in, writes=True)
+_updating: Final = partial(_writing, loads_arguments=True)
 
 TABLE: Final = (
     _writing("apoc.create.node", {"labels": _L, "props": _M}, _NODE, _node, "Creates a node."),
@@ -152,9 +153,10 @@ TABLE: Final = (
         _REL,
         _virtual_relationship,
         "Returns a relationship that is not stored.",
+        loads_arguments=True,
     ),
     *(
-        _writing(
+        _updating(
             f"apoc.create.{how}Labels",
             {"nodes": Kind.ANY, "labels": _L},
             _NODE,
@@ -164,7 +166,7 @@ TABLE: Final = (
         for how, verb in (("add", "Adds to the"), ("set", "Replaces the"), ("remove", "Removes"))
     ),
     *(
-        _writing(
+        _updating(
             f"apoc.create.{name.format(infix)}",
             {argument: Kind.ANY, **takes},
             gives,
@@ -179,7 +181,7 @@ TABLE: Final = (
         )
     ),
     *(
-        _writing(
+        _updating(
             f"db.create.set{noun.title()}VectorProperty",
             {noun: kind, "key": _S, "vector": _L},
             {},
@@ -188,7 +190,7 @@ TABLE: Final = (
         )
         for noun, kind in (("node", Kind.NODE), ("relationship", Kind.RELATIONSHIP))
     ),
-    _writing(
+    _updating(
         "db.create.setVectorProperty",
         {"node": Kind.NODE, "key": _S, "vector": _L},
         _NODE,

@@ -7,7 +7,13 @@ from typing import Final
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.apoc.dynamic import changes_since
 from cluster_core.cypher.procedures.arguments import present, storable, strings
-from cluster_core.cypher.procedures.signatures import Invocation, Procedure, Records, built_in
+from cluster_core.cypher.procedures.signatures import (
+    Calls,
+    Invocation,
+    Procedure,
+    Records,
+    built_in,
+)
 from cluster_core.cypher.semantics.comparison import equal
 from cluster_core.cypher.semantics.property_values import equals_nothing
 from cluster_core.cypher.store import Store
@@ -49,7 +55,7 @@ async def _node(
     return [[node] for node in matches]
 
 
-async def _prefetch_nodes(store: Store, calls: list[list[Datum]]) -> dict[int, Datum]:
+async def _prefetch_nodes(store: Store, calls: Calls) -> dict[int, Datum]:
     wanted: dict[tuple[tuple[str, ...], tuple[str, ...]], dict[int, list[Datum]]] = {}
     for index, (given, identity, *_) in enumerate(calls):
         labels, names = _lookup(given, identity)
@@ -79,7 +85,7 @@ async def _relationship(call: Invocation, *arguments: Datum) -> Records:
     return [[relationship] for relationship in matches]
 
 
-async def _prefetch_relationships(store: Store, calls: list[list[Datum]]) -> None:
+async def _prefetch_relationships(store: Store, calls: Calls) -> None:
     wanted: dict[str, list[tuple[Node, Node]]] = {}
     for source, type_, _, _, target, _ in calls:
         if None not in (source, type_, target):

@@ -30,6 +30,7 @@ TABLE: Final = (
         _validate,
         "Fails the statement with the message if the predicate is true.",
         is_guard=True,
+        is_confined=True,
     ),
     Procedure(
         "apoc.util.sleep",

@@ -18,7 +18,7 @@ from cluster_core.cypher.procedures.gds.graph import (
     is_missing,
     values_of,
 )
-from cluster_core.cypher.procedures.signatures import Invocation
+from cluster_core.cypher.procedures.signatures import Calls, Invocation
 from cluster_core.cypher.semantics.ids import as_integer_id
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Node
@@ -56,7 +56,7 @@ async def _by_id(store: Store, ids: Sequence[int]) -> dict[int, Node | None]:
     return found
 
 
-async def prefetch_nodes(store: Store, calls: list[list[Datum]]) -> None:
+async def prefetch_nodes(store: Store, calls: Calls) -> None:
     """Look up the ids of a batch of calls together."""
     given = chain.from_iterable(first if type(first) is list else [first] for first, *_ in calls)
     ids = list(islice((item for item in given if type(item) is int), _PAGE))

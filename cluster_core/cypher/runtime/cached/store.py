@@ -1,6 +1,6 @@
 """Cached store: serves adjacency and node records from the cache to the operators on objects."""
 
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any, Concatenate, Final, cast
 
@@ -24,6 +24,9 @@ __all__ = ["CachedStore"]
 _NODES_AT_A_TIME: Final = 8_192
 _RECORDS_AT_A_TIME: Final = 500
 _RECORD_WORK: Final = 4
+_HOPS_WORK: Final = 20
+"""The fixed work of one read of adjacency lists."""
+_HOPS_PER_WORK: Final = 4
 _LOADED_BYTES_MAX: Final = 1 << 20
 """More is loaded by the store, which bounds the size of what one statement loads at a time."""
 
@@ -57,9 +60,11 @@ class CachedStore:
         sizes = (min(size, _NODES_AT_A_TIME) for size in view.sizes(first))
         for ids in batched(list(nodes), _NODES_AT_A_TIME):
             numbers = view.generation.numbers_of(ids)
+            await view.spend(_HOPS_WORK + len(ids) // _HOPS_PER_WORK)
             for outward in SIDES[direction]:
                 side = traversal.side(outward)
                 for hops in side.expand(numbers, sizes, with_edges=True, in_order=True):
+                    await view.spend(_HOPS_WORK + len(hops.edges) // _HOPS_PER_WORK)
                     if len(hops.edges):
                         low = int(hops.owners[0])
                         counts = np.bincount(hops.owners - low).tolist()
@@ -68,6 +73,16 @@ class CachedStore:
                         yield Links(
                             ids[low : low + len(counts)], counts, outward, fars, edges, names
                         )
+
+    async def degrees(
+        self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> list[int]:
+        view = self._view
+        traversal = await Traversal.of(view, direction, types, with_edges=False)
+        await view.spend(_HOPS_WORK + len(nodes) // _HOPS_PER_WORK)
+        places = {node: place for place, node in enumerate(dict.fromkeys(nodes))}
+        degrees = (await traversal.degrees(view.generation.numbers_of(places))).tolist()
+        return [degrees[places[node]] for node in nodes]
 
     async def load(self, elements: Iterable[Element]) -> None:
         view = self._view

@@ -1,6 +1,5 @@
 """Expand operators: single-hop expansion, its counting variants, and path construction."""
 
-from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -241,15 +240,10 @@ class Degree(Stage):
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
         rows = with_nodes(rows, way.near)
-        degrees: Counter[EntityId] = Counter()
-        nodes = dict.fromkeys(row[way.near].id for row in rows)
-        async with aclosing(self.run.store.expand(nodes, way.direction, way.types)) as pieces:
-            async for links in pieces:
-                for node, count in zip(links.nodes, links.counts, strict=False):
-                    degrees[node] += count
-                await self.run.spend(len(links.counts) // 4)
-        for row in rows:
-            row[self.times] = degrees[row[way.near].id] - len(way.walked_at_near(row))
+        nodes = [row[way.near].id for row in rows]
+        degrees = await self.run.store.degrees(nodes, way.direction, way.types)
+        for row, degree in zip(rows, degrees, strict=True):
+            row[self.times] = degree - len(way.walked_at_near(row))
         yield [row for row in rows if row[self.times]]
 
 

@@ -1,10 +1,17 @@
-"""The operators of ``CALL`` for a procedure: they check its arguments and stream its records."""
+"""The operators that call procedures and graph functions, and check their arguments.
 
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+An operator has a fixed cost for each batch that far exceeds that of a simple call. So arguments are
+evaluated for a batch of rows, and the records of many calls travel on together, unless the
+statement could tell that the calls have run ahead of the later clauses.
+"""
+
+from collections.abc import AsyncGenerator, Awaitable, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
-from itertools import chain, islice
-from typing import Final
+from functools import cache, partial
+from itertools import chain, zip_longest
+from types import AsyncGeneratorType
+from typing import Final, cast
 
 from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
@@ -15,24 +22,29 @@ from cluster_core.common.security.principals import UNRESTRICTED
 from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, ReadOnlyProcedure, argument_error, type_error
 from cluster_core.cypher.procedures import Pages, Procedure
-from cluster_core.cypher.procedures.signatures import NodeColumns
-from cluster_core.cypher.runtime.batches import ColumnBatch
+from cluster_core.cypher.procedures.signatures import Calls, NodeColumns, Output, Records
+from cluster_core.cypher.runtime.batches import Batch, ColumnBatch, RowBatch
 from cluster_core.cypher.runtime.context import (
     BATCH,
     BULKY,
+    PAUSE_AFTER,
     ExecutionContext,
     ResourceUsage,
     Row,
     Rows,
 )
-from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
+from cluster_core.cypher.runtime.expressions.evaluators import (
+    KERNEL_ROWS_MIN,
+    BatchEvaluator,
+    Evaluator,
+)
 from cluster_core.cypher.runtime.operators.in_transactions import adopted
 from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage, batched
-from cluster_core.cypher.runtime.vectors import Nodes, Numbers
+from cluster_core.cypher.runtime.vectors import Nodes, Numbers, Objects, Vector
 from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Assignment, Intent, Store, blind
-from cluster_core.cypher.values import KINDS, Datum, Element, kind_of
+from cluster_core.cypher.values import KINDS, Datum, Kind, kind_of
 from cluster_core.errors import TooLarge
 
 __all__ = [
@@ -47,32 +59,76 @@ _READING: Final = frozenset(("match", "read"))
 """Without a read policy, each of these implies the other."""
 
 _CALL_WORK: Final = 10
+_RECORD_WORK: Final = 2
 _PREFETCHED_WORK_MAX: Final = 25
 """A call with longer arguments is not prefetched, because a prefetch cannot pause between calls."""
+_LOADED_ITEMS_MAX: Final = 8
+"""A longer list of elements is a batch by itself, which its call loads."""
+_GATHERED_BYTES_MAX: Final = 1 << 20
 
 
 def _work_of(arguments: Iterable[Datum]) -> int:
     """Return the work of one pass over the lists and maps among ``arguments``."""
-    return sum(len(it) for it in arguments if type(it) is list or type(it) is dict) // 4
+    items = 0
+    for argument in arguments:
+        if type(argument) is list or type(argument) is dict:
+            items += len(argument)
+    return items // 4
+
+
+@cache
+def _classes_of(kind: Kind) -> frozenset[type]:
+    return frozenset(cls for cls, own in KINDS.items() if own & kind)
 
 
 async def _coerced(
     run: ExecutionContext, procedure: Procedure, given: Sequence[Datum]
 ) -> list[Datum]:
-    arguments = []
-    for value, kind in zip(given, procedure.takes.values(), strict=False):
-        if isinstance(value, Element) and not kind_of(value) & kind:
+    arguments = list(given)
+    for place, (value, kind) in enumerate(zip(given, procedure.takes.values(), strict=False)):
+        if type(value) not in _classes_of(kind):
             await run.load([value])
-        arguments.append(argument := coerced(value, kind))
-        if not kind_of(argument) & kind:
-            raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
+            arguments[place] = coerced(value, kind)
+            if not kind_of(arguments[place]) & kind:
+                raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
     if omitted := len(procedure.takes) - len(arguments):
         arguments += procedure.defaults[-omitted:]
     return arguments
 
 
+async def _calls_for(
+    run: ExecutionContext, procedure: Procedure, arguments: list[Evaluator], batch: Batch
+) -> Calls:
+    """Return the arguments for each row. Their types are checked by column, if that will do."""
+    columns = [(await argument.vector(run, batch)).values() for argument in arguments]
+    if omitted := len(procedure.takes) - len(columns):
+        columns += ([default] * len(batch) for default in procedure.defaults[-omitted:])
+    calls: Calls = list(zip(*columns, strict=True)) or [()] * len(batch)
+    typed = zip(columns, procedure.takes.values(), strict=False)
+    mistyped = [it for it, kind in typed if not _classes_of(kind).issuperset(map(type, it))]
+    values = list(chain.from_iterable(columns if procedure.loads_arguments else mistyped))
+    if procedure.loads_arguments:
+        values += chain(*(it for it in values if type(it) is list and len(it) <= _LOADED_ITEMS_MAX))
+    await run.load(values)
+    return [await _coerced(run, procedure, it) for it in calls] if mistyped else calls
+
+
+async def _prefetch(store: Store, procedure: Procedure, calls: Calls) -> dict[int, Datum]:
+    """Return the predicted outputs of some calls, by their index."""
+    if procedure.prefetch is None or len(calls) == 1:
+        return {}
+    short = {index: it for index, it in enumerate(calls) if _work_of(it) <= _PREFETCHED_WORK_MAX}
+    with suppress(CypherError):  # raised again when the failing row really runs
+        if found := await procedure.prefetch(store, list(short.values())):
+            return {index: found.get(place) for place, index in enumerate(short)}
+    return {}
+
+
 def _require_trusted(client: ClientInfo, procedure: Procedure) -> None:
     """An embedding program may give a client no principal, and only say that it is no admin."""
+    administers = procedure.admin or not ADMINISTRATION.isdisjoint(procedure.also_needs)
+    if not (administers or procedure.privilege in SCHEMA_CHANGES):
+        return
     principal = client.principal
     is_granted = all(principal.may(action, SYSTEM_DATABASE) for action in procedure.also_needs)
     if not client.is_admin and (procedure.admin or principal is UNRESTRICTED or not is_granted):
@@ -122,6 +178,11 @@ class ProcedureInvocation:
                 "procedure less data or smaller options, or raise the server's limit"
             )
             raise TooLarge.beyond("cypher_memory_bytes_max", limit, detail) from None
+
+    def release(self) -> None:
+        """End a call, and free its memory."""
+        self._run.kept_bytes -= self.kept_bytes
+        self.kept_bytes = 0
 
     async def load(self, values: Iterable[Datum]) -> None:
         await self._run.load(values)
@@ -175,89 +236,161 @@ class ProcedureInvocation:
         return (await self.run(await self.prepare(text), store, {}, stream=False)).rows
 
 
+class _Outputs:
+    """The rows that calls have produced, until they are passed on."""
+
+    def __init__(self, run: ExecutionContext, yields: list[tuple[int, int]]) -> None:
+        self._run, self._yields = run, yields
+        self._passing_before = run.passing_bytes
+        self._bytes, self._bytes_max = 0, min(run.spare_bytes // 8, _GATHERED_BYTES_MAX)
+        self.rows: Rows = []
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.rows) >= BATCH or self._bytes > self._bytes_max
+
+    def add(self, row: Row, records: Iterator[Sequence[Datum]]) -> bool:
+        """Add a copy of ``row`` for each record. Return False if a batch or a pause is due."""
+        run, rows = self._run, self.rows
+        for record in records:
+            rows.append(copy := row.copy())
+            for slot, index in self._yields:
+                value = copy[slot] = record[index]
+                if type(value) in BULKY and id(value) not in run.parameter_ids:
+                    run.take(passing=(size := run.handle(value)))
+                    self._bytes += size
+            run.work += _RECORD_WORK
+            if run.work > PAUSE_AFTER or len(rows) >= BATCH or self._bytes > self._bytes_max:
+                return False
+        return True
+
+    def take(self) -> Rows:
+        """Return the rows. Their memory counts until the next :meth:`free`."""
+        rows, self.rows, self._bytes = self.rows, [], 0
+        return rows
+
+    def free(self, argument_bytes: int = 0) -> None:
+        """Free all passing memory but that of the rows here, and of the running call."""
+        self._run.passing_bytes = self._passing_before + self._bytes + argument_bytes
+
+    @property
+    def other_bytes(self) -> int:
+        """The passing memory that :meth:`free` would free."""
+        return self._run.passing_bytes - self._passing_before - self._bytes
+
+
 @dataclass
 class ProcedureCall(Stage):
     procedure: Procedure
     arguments: list[Evaluator]
     yields: list[tuple[int, int]]
     has_stable_arguments: bool = False
-    """No write can change them, so the calls use those of the prefetch."""
+    """No call can change them, so they are evaluated for a batch of rows at once."""
+    may_run_ahead: bool = False
+    """The later clauses need the outputs of all rows, and write nothing until they have them."""
+    is_buffered: bool = False
+    """The later clauses begin only after the last call."""
     assignment: Assignment = blind
 
     def __post_init__(self) -> None:
         outputs = [*self.procedure.gives, POSITION]
         self._yielded = frozenset(outputs[index] for _, index in self.yields)
+        self._gathers = self.is_buffered or (self.may_run_ahead and self.procedure.is_confined)
 
-    async def feed(self, rows: Rows) -> Batches:
-        calls, _ = await self._prefetch(rows)
-        for index, row in enumerate(rows):
-            async with aclosing(self.outputs(row, calls.get(index))) as outputs:
-                async for output in outputs:
+    async def accept(self, batch: Batch) -> Batches:
+        start = partial(ProcedureInvocation, self.run, self.procedure, self._yielded)
+        call, (calls, _) = start(self.assignment), await self._prepared(batch)
+        ahead = start()
+        outputs = _Outputs(self.run, self.yields)
+        try:
+            ready: list[Output | None] = []
+            if calls and self.may_run_ahead and self.procedure.ahead is not None:
+                ready = await in_procedure(self.procedure.ahead(ahead, calls))
+            work = zip_longest(batch.rows(), calls, ready)
+            async with aclosing(self._batches(call, work, outputs)) as batches:
+                async for output in batches:
                     yield output
+        except CypherError:
+            yield outputs.take()  # an earlier row may fail first, in a later clause
+            raise
+        finally:
+            call.release()
+            ahead.release()
+        yield outputs.take()
 
-    async def outputs(
-        self, row: Row, arguments: list[Datum] | None = None
-    ) -> AsyncGenerator[Rows | ColumnBatch]:
-        """Call the procedure for one row."""
-        run, before = self.run, self.run.passing_bytes
+    async def _batches(
+        self,
+        call: ProcedureInvocation,
+        work: Iterable[tuple[Row, Sequence[Datum] | None, Output | None]],
+        outputs: _Outputs,
+    ) -> Batches:
+        """Make the calls that have no output yet. The last rows remain in ``outputs``."""
+        run, gives = self.run, bool(self.procedure.gives)
+        for row, arguments, ready in work:
+            gathers = self._gathers or ready is not None
+            if outputs.rows and (not gathers or outputs.is_full):
+                yield outputs.take()
+            outputs.free()
+            output = await self._started(call, row, arguments) if ready is None else ready
+            pages = output if isinstance(output, AsyncGeneratorType) else None
+            argument_bytes = outputs.other_bytes
+            try:
+                page = output if pages is None else await in_procedure(anext(pages, None))
+                while page is not None:
+                    if isinstance(page, NodeColumns):
+                        if gathers and not page.values and len(page.nodes) < KERNEL_ROWS_MIN:
+                            page = zip(Nodes(page.nodes, run.graph).values())
+                        else:
+                            yield outputs.take()
+                            yield self._batch(row, page)
+                            page = ()
+                    records = iter(page if gives else ())
+                    while not outputs.add(row, records):
+                        await run.spend(0)
+                        if outputs.is_full:
+                            yield outputs.take()
+                            outputs.free(argument_bytes)
+                    if outputs.rows and not gathers:
+                        yield outputs.take()
+                        outputs.free(argument_bytes)
+                    page = pages and await in_procedure(anext(pages, None))
+            finally:
+                if pages is not None:
+                    await pages.aclose()
+            if call.kept_bytes:
+                call.release()
+            if not gives:
+                outputs.rows.append(row)
+
+    async def _started(
+        self, call: ProcedureInvocation, row: Row, arguments: Sequence[Datum] | None
+    ) -> Records | Pages:
+        run, procedure = self.run, self.procedure
         if arguments is None:
             given = [await argument.value(run, row) for argument in self.arguments]
-            arguments = await _coerced(run, self.procedure, given)
-        invocation, with_arguments = (
-            ProcedureInvocation(run, self.procedure, self._yielded, self.assignment),
-            run.passing_bytes,
-        )
+            arguments = await _coerced(run, procedure, given)
         await run.spend(_CALL_WORK + _work_of(arguments))
+        if procedure.admin or procedure.also_needs or procedure.privilege in SCHEMA_CHANGES:
+            _require_trusted(call.store.client(), procedure)
+        output = procedure.body(call if procedure.takes_invocation else call.store, *arguments)
+        return output if isinstance(output, AsyncGeneratorType) else await in_procedure(output)
+
+    async def _prepared(self, batch: Batch) -> tuple[Calls, dict[int, Datum]]:
+        """Return the arguments of all rows or of none, and the predicted outputs of some."""
+        run, procedure = self.run, self.procedure
+        if len(batch) == 1 or not (self.has_stable_arguments or procedure.prefetch):
+            return (), {}
+        passing, spare = run.passing_bytes, run.spare_bytes
         try:
-            async with aclosing(self._pages(invocation, arguments)) as pages:
-                async for page in pages:
-                    if isinstance(page, NodeColumns):
-                        yield self._batch(row, page)
-                        continue
-                    records = iter(page if self.procedure.gives else ())
-                    while some := [await self._with(row, it) for it in islice(records, BATCH)]:
-                        yield some
-                        run.passing_bytes = with_arguments
-        finally:
-            run.kept_bytes -= invocation.kept_bytes
-        run.passing_bytes = before
-        if not self.procedure.gives:
-            yield [row]
-
-    async def _pages(self, invocation: ProcedureInvocation, arguments: list[Datum]) -> Pages:
-        procedure = self.procedure
-        administers = procedure.admin or not ADMINISTRATION.isdisjoint(procedure.also_needs)
-        if administers or procedure.privilege in SCHEMA_CHANGES:
-            _require_trusted(invocation.store.client(), procedure)
-        first = invocation if procedure.takes_invocation else invocation.store
-        output = procedure.body(first, *arguments)
-        if not isinstance(output, AsyncGenerator):
-            yield await in_procedure(output)
-            return
-        async with aclosing(output):
-            while (page := await in_procedure(anext(output, None))) is not None:
-                yield page
-
-    async def _prefetch(self, rows: Rows) -> tuple[dict[int, list[Datum]], dict[int, Datum]]:
-        """Return the arguments and the predicted outputs of some rows, by their index."""
-        calls: dict[int, list[Datum]] = {}
-        outputs: dict[int, Datum] = {}
-        if self.procedure.prefetch is None or len(rows) == 1:
-            return calls, outputs
-        passing = self.run.passing_bytes
-        with suppress(CypherError):  # raised again when the failing row really runs
-            columns = [await it.column(self.run, rows) for it in self.arguments]
-            calls = {
-                index: await _coerced(self.run, self.procedure, arguments)
-                for index, arguments in enumerate(zip(*columns, strict=True))
-                if _work_of(arguments) <= _PREFETCHED_WORK_MAX
-            }
-            if found := await self.procedure.prefetch(self.run.store, list(calls.values())):
-                outputs = {index: found.get(place) for place, index in enumerate(calls)}
-        if self.has_stable_arguments:
-            return calls, outputs
-        self.run.passing_bytes = passing
-        return {}, outputs
+            calls = await _calls_for(run, procedure, self.arguments, batch)
+        except CypherError, TooLarge:  # raised again if the row really fails by itself
+            calls = ()
+            await run.pause()
+        predicted = await _prefetch(run.store, procedure, calls) if calls else {}
+        if calls and self.has_stable_arguments and run.passing_bytes - passing <= spare:
+            return calls, predicted
+        run.passing_bytes = passing
+        return (), predicted
 
     def _batch(self, row: Row, page: NodeColumns) -> ColumnBatch:
         batch = ColumnBatch.filled(row, len(page.nodes))
@@ -268,22 +401,14 @@ class ProcedureCall(Stage):
                 batch.set(slot, Numbers(values))
         return batch
 
-    async def _with(self, row: Row, record: Datum) -> Row:
-        run, copy = self.run, row.copy()
-        for slot, index in self.yields:
-            value = copy[slot] = record[index]
-            if type(value) in BULKY and id(value) not in run.parameter_ids:
-                run.take(passing=run.handle(value))
-        await run.spend(2)
-        return copy
-
 
 @dataclass
 class ProcedureLookup(ProcedureCall):
     """Stands for a call in a prefetch plan. An output that is not predicted stays null."""
 
-    async def feed(self, rows: Rows) -> Batches:
-        _, outputs = await self._prefetch(rows)
+    async def accept(self, batch: Batch) -> Batches:
+        _, outputs = await self._prepared(batch)
+        rows = batch.rows()
         for slot, output in self.yields:
             if output == len(self.procedure.gives) - 1:
                 for index, value in outputs.items():
@@ -292,45 +417,52 @@ class ProcedureLookup(ProcedureCall):
 
 
 @dataclass(frozen=True, slots=True)
-class BatchedFunction(Evaluator):
-    """Evaluates a function by its ``batch_body``, with one call for each batch of rows."""
+class BatchedFunction(BatchEvaluator):
+    """Evaluates a function that runs as a procedure, for a batch of rows at a time."""
 
     procedure: Procedure
     arguments: list[Evaluator]
-    offset: int
+    offset: int | None
+    """The position of errors that have none."""
 
-    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        assert self.procedure.batch_body is not None
+    async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
         values: list[Datum] = []
-        for batch in batched(rows):
-            invocation = ProcedureInvocation(run, self.procedure, frozenset())
+        for part in batch.slices(BATCH):
+            call = ProcedureInvocation(run, self.procedure, frozenset())
             try:
-                calls = await self._calls(run, batch)
-                async with aclosing(self.procedure.batch_body(invocation, calls)) as pages:
-                    async for page in pages:
-                        values += page
-                        sizes = (run.handle(value) for value in page if type(value) in BULKY)
-                        run.take(passing=sum(sizes))
-                        await run.spend(len(page))
+                calls = await _calls_for(run, self.procedure, self.arguments, part)
+                await _prefetch(run.store, self.procedure, calls)
+                values += await in_procedure(self._values(run, call, calls))
             except CypherError as error:
-                error.at(self.offset)
+                if self.offset is not None:
+                    error.at(self.offset)
                 raise
             finally:
-                run.kept_bytes -= invocation.kept_bytes
+                call.release()
+        return Objects(values)
+
+    async def _values(
+        self, run: ExecutionContext, call: ProcedureInvocation, calls: Calls
+    ) -> list[Datum]:
+        values: list[Datum] = []
+        async with aclosing((self.procedure.batch_body or self._in_turn)(call, calls)) as pages:
+            async for page in pages:
+                values += page
+                for value in () if BULKY.isdisjoint(map(type, page)) else page:
+                    if type(value) in BULKY and id(value) not in run.parameter_ids:
+                        run.take(passing=run.handle(value))
+                        await run.spend(0)
+                await run.spend(len(page))
         return values
 
-    async def _calls(self, run: ExecutionContext, rows: Rows) -> Sequence[Sequence[Datum]]:
-        """Return the arguments for each row. Their types are checked by column, if that will do."""
-        procedure = self.procedure
-        columns = [await argument.column(run, rows) for argument in self.arguments]
-        if omitted := len(procedure.takes) - len(columns):
-            columns += ([default] * len(rows) for default in procedure.defaults[-omitted:])
-        calls: list[tuple[Datum, ...]] = list(zip(*columns, strict=True)) or [()] * len(rows)
-        typed = zip(columns, procedure.takes.values(), strict=True)
-        if all(KINDS[cls] & kind for column, kind in typed for cls in set(map(type, column))):
-            return calls
-        await run.load(chain.from_iterable(columns))
-        return [await _coerced(run, procedure, arguments) for arguments in calls]
+    async def _in_turn(
+        self, call: ProcedureInvocation, calls: Calls
+    ) -> AsyncGenerator[list[Datum]]:
+        for arguments in calls:
+            await call.spend(_CALL_WORK + _work_of(arguments))
+            records = await cast("Awaitable[Records]", self.procedure.body(call, *arguments))
+            call.release()
+            yield [next(iter(records), (None,))[0]]
 
 
 @dataclass
@@ -355,7 +487,7 @@ class CallInTransactions(BlockingStage):
         results: Rows = []
         for given in self.rows:
             (row,) = await adopted(run, [given])
-            async with aclosing(call.outputs(row)) as outputs:
+            async with aclosing(call.accept(RowBatch([row]))) as outputs:
                 async for output in outputs:
                     assert isinstance(output, list)  # the cache is detached before any write
                     await self.count(output)

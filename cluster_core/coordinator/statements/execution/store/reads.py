@@ -1,10 +1,11 @@
 """``cypher.store.Reads``: the snapshot, with the write buffer laid over it."""
 
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import aclosing, contextmanager
 from typing import Any, cast
 
 from cluster_core.columns.shard import Traffic
+from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, id_of
 from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.services.index_search import IndexSearch
@@ -17,6 +18,7 @@ from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.model.records import VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Direction, OrderBy
+from cluster_core.scan.scatter_gather import CHUNK
 
 __all__ = ["StoreReads", "with_own_ends"]
 
@@ -127,6 +129,17 @@ class StoreReads(StoreBase):
         if noted := self.snapshot_reader.for_procedure():
             noted.expand(nodes := list(nodes), direction, types)
         return self._overlay.expand(nodes, direction, types, typed, first)
+
+    async def degrees(
+        self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
+    ) -> list[int]:
+        degrees, time_slice = dict.fromkeys(nodes, 0), TimeSlice(CHUNK)
+        async with aclosing(self.expand(list(degrees), direction, types)) as chunks:
+            async for links in chunks:
+                for node, count in zip(links.nodes, links.counts, strict=False):
+                    degrees[node] += count
+                await time_slice.spend(len(links.counts) // 4)
+        return list(map(degrees.__getitem__, nodes))
 
     async def prefetch_links(
         self, nodes: Iterable[EntityId], direction: Direction, types: tuple[str, ...] | None
