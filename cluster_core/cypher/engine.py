@@ -31,6 +31,7 @@ from cluster_core.cypher.parser.clauses import Administration, Query
 from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.cypher.parser.literals import Literals
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.prepared.batch_form import in_batch_form
 from cluster_core.cypher.prepared.engine_choice import choose_engine
 from cluster_core.cypher.prepared.execution import Execution, exceeds_memory, run_piece
 from cluster_core.cypher.prepared.offloading import in_thread_if_long
@@ -147,9 +148,10 @@ def _program(
     arguments = partial(_QueryProgram, text, mode="run", limits=limits)
     program: _QueryProgram | SchemaProgram | AdministrationProgram
     if isinstance(statement.body, Query):
-        program = _QueryProgram(
-            text, statement.body, statement.mode, limits, literals, kept, dynamic
-        )
+        query = statement.body
+        if dynamic is not None and dynamic.batch_columns:
+            query = in_batch_form(query, dynamic.batch_columns)
+        program = _QueryProgram(text, query, statement.mode, limits, literals, kept, dynamic)
     elif isinstance(statement.body, Administration):
         program = AdministrationProgram(statement.body, statement.mode, arguments)
     else:

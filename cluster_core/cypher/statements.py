@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Access",
+    "BatchForm",
     "CypherResult",
     "CypherTransaction",
     "Effects",
@@ -83,6 +84,15 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     """In the first part of a streamed result: the other parts. The caller must close it."""
 
 
+class BatchForm(NamedTuple):
+    """Describes the form of a query that runs for many calls (``prepared/batch_form.py``)."""
+
+    parameters: frozenset[str]
+    """Each call must have these."""
+    keeps_order: bool
+    """False if the rows of one call may come in another order than if it ran alone."""
+
+
 class Traits(NamedTuple):
     """The properties of a statement's text on which concurrency control and write order depend."""
 
@@ -100,6 +110,8 @@ class Traits(NamedTuple):
     """It changes or lists users, roles, privileges, aliases or databases."""
     changes_only_policies: bool = False
     """It sets or removes expiry policies, and writes nothing else."""
+    batch_form: BatchForm | None = None
+    """Set only for dynamic Cypher."""
 
 
 class Program(Protocol):

@@ -14,7 +14,7 @@ from weakref import WeakKeyDictionary
 from cluster_core.common.scheduling.scheduler import lose_priority
 from cluster_core.cypher.errors import ProcedureCallFailed, ReadOnlyProcedure
 from cluster_core.cypher.procedures import Invocation, Pages, Procedure, Records
-from cluster_core.cypher.procedures.apoc.dynamic import inside, results
+from cluster_core.cypher.procedures.apoc.inner_statements import inside, results
 from cluster_core.cypher.procedures.signatures import built_in
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.semantics.sizes import weight

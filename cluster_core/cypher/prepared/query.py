@@ -24,6 +24,7 @@ from cluster_core.cypher.logical.node_usage import node_usage
 from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.parser.literals import Literals, Sites
 from cluster_core.cypher.planner.cardinality import is_skewed
+from cluster_core.cypher.prepared.batch_form import batch_form_of
 from cluster_core.cypher.prepared.variants import Variant, Variants
 from cluster_core.cypher.procedures import PROCEDURES
 from cluster_core.cypher.requirements import Requirements
@@ -92,6 +93,7 @@ class PreparedQuery:
         starts_with_only_write = bound.writes and self._starts_with_only_write()
         self.node_usage = node_usage(bound, info)
         as_written = bool(info.graphs or info.procedures), info.summarizes, info.merges
+        batch_form = batch_form_of(bound, info) if dynamic is not None and mode == "run" else None
 
         self.general.rewrite(Assumptions(), limits)
         self.review = review(query, info, text)._replace(literals=self.lifted)
@@ -103,6 +105,7 @@ class PreparedQuery:
             info.unsorted_result,
             info.lists_administration,
             changes_only_policies=0 < policies == info.writes,
+            batch_form=batch_form,
         )
         self.access: Access = "write" if bound.writes and mode != "explain" else "read"
         self.in_transactions = info.writes_in_transactions > 0 and mode != "explain"

@@ -116,6 +116,10 @@ class Invocation(Protocol):
         """Count memory until the call ends, or free it if negative. Raises TooLarge."""
         ...
 
+    def release(self) -> None:
+        """Free all memory that :meth:`keep` has counted."""
+        ...
+
     async def load(self, values: Iterable[Datum]) -> None:
         """Load the unloaded elements among ``values``."""
         ...

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.procedures.apoc.dynamic import results
+from cluster_core.cypher.procedures.apoc.inner_statements import results
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.semantics import arithmetic

@@ -1,22 +1,31 @@
-"""Dynamic Cypher: ``apoc.cypher``, ``apoc.when``, ``apoc.case`` and their writing forms.
-
-An inner statement runs on the caller's store, and so in its transaction, read set and counters.
-:meth:`Invocation.prepare` refuses one that needs more than the calling procedure has declared.
-"""
+"""Dynamic Cypher: ``apoc.cypher``, ``apoc.when``, ``apoc.case`` and their writing forms."""
 
 import asyncio
-import re
-from collections.abc import AsyncGenerator, Iterable, Iterator
-from contextlib import aclosing, contextmanager, nullcontext
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import aclosing, suppress
 from functools import partial
+from itertools import compress
 from typing import Final
 
-from cluster_core.common.cypher_names import backticked
-from cluster_core.cypher.dynamic_order import DEFAULT_ORDER, POSITION, DynamicOrder
+from cluster_core.cypher.dynamic_order import POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, argument_error, type_error
-from cluster_core.cypher.parser.lexer import END, Token, tokens_of
+from cluster_core.cypher.parser.lexer import END
+from cluster_core.cypher.procedures.apoc.inner_statements import (
+    answers_of,
+    groups_of,
+    results,
+    tokens_in,
+    with_variables,
+)
 from cluster_core.cypher.procedures.arguments import flag_option, present
-from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.procedures.signatures import (
+    Calls,
+    Invocation,
+    Output,
+    Pages,
+    Records,
+    built_in,
+)
 from cluster_core.cypher.semantics.sizes import require_room, weight
 from cluster_core.cypher.statements import Table
 from cluster_core.cypher.values import Datum, Kind
@@ -25,12 +34,8 @@ __all__ = [
     "FUNCTIONS",
     "STATISTICS",
     "TABLE",
-    "binding",
     "changes_since",
-    "inside",
-    "prefixed",
     "record_of",
-    "results",
 ]
 
 STATISTICS: Final = {
@@ -55,73 +60,6 @@ def changes_since(call: Invocation, before: dict[str, int]) -> dict[str, int]:
     return changes | dict.fromkeys(_SCHEMA_STATISTICS, 0)
 
 
-@contextmanager
-def inside(argument: str) -> Iterator[None]:
-    """Name ``argument`` in an error, and drop its offset, which is not the outer statement's."""
-    try:
-        yield
-    except CypherError as error:
-        error.offset, error.detail = None, f"{argument}: {error.detail}"
-        error.args = (error.detail,)
-        raise
-
-
-_COMPOSED: Final = re.compile(r"(?is)(?>(?:\s+|//[^\n]*|/\*.*?\*/)*)(?:WHEN\b|\{)")
-
-
-def binding(source: str, columns: Iterable[str]) -> str:
-    """Return a ``WITH`` that makes a variable of each parameter, or of each key of a map."""
-    names = [backticked(name) for name in columns]
-    return f"WITH {', '.join(f'{source}{name} AS {name}' for name in names)} " if names else ""
-
-
-def prefixed(clauses: str, text: str) -> str:
-    """Put clauses before a statement. Only ``NEXT`` can give rows to ``WHEN`` or to braces."""
-    return f"{clauses}RETURN * NEXT {text}" if clauses and _COMPOSED.match(text) else clauses + text
-
-
-async def results(
-    call: Invocation, text: str, parameters: Datum, order: DynamicOrder = DEFAULT_ORDER
-) -> AsyncGenerator[Table]:
-    """Run a statement, and yield its result in one or more parts. The caller must close this."""
-    with inside("in the inner statement"):
-        program = await call.prepare(text, order)
-        if program.requirements.command or program.requirements.administers:
-            raise argument_error("it cannot be an administration command")
-        first = await call.run(program, call.store, parameters or {}, stream=True)
-        async with nullcontext() if first.rest is None else aclosing(first.rest):
-            table: Table | None = first
-            while table is not None:
-                call.keep(table.size_bytes)
-                await call.spend(50 + table.size_bytes // 64)
-                table.rows[:] = call.store.intern(table.rows)  # it may have read the column cache
-                yield table
-                call.keep(-table.size_bytes)
-                table = None if first.rest is None else await anext(first.rest, None)
-
-
-def _with_variables(call: Invocation, text: str | None, parameters: Datum) -> str:
-    """Make the parameters variables too. A prefix such as ``CYPHER 5`` stays in front."""
-    present(text, "statement")
-    assert text is not None
-    begin = 0
-    if parameters and text.lstrip()[:6].upper() == "CYPHER":
-        names = (token for token in _tokens(call, text)[1:] if token.is_name)
-        begin = next((name.start for name in names if not _is_option(text, name)), 0)
-    return text[:begin] + prefixed(binding("$", sorted(parameters or ())), text[begin:])
-
-
-def _is_option(text: str, token: Token) -> bool:
-    return text[token.end :].lstrip().startswith("=") or text[: token.start].rstrip().endswith("=")
-
-
-def _tokens(call: Invocation, text: str) -> list[Token]:
-    with inside("in the inner statement"):
-        tokens = tokens_of(text, call.limits.cypher_tokens_max)
-    call.meter.charge(2 * len(tokens))
-    return tokens
-
-
 def record_of(table: Table, row: list[Datum]) -> tuple[dict[str, Datum], list[Datum]]:
     """Return a row as a map, and its position."""
     position = row[-1] if len(row) > len(table.columns) else []
@@ -133,7 +71,7 @@ async def _run(call: Invocation, text: Datum, parameters: Datum) -> Pages:
     positions = variables.pop(POSITION, None)
     positioned = frozenset(positions if isinstance(positions, dict) else ())
     order = DynamicOrder(positioned=positioned, wants_positions=POSITION in call.yielded)
-    text = _with_variables(call, text, variables)
+    text = with_variables(call, text, variables)
     async with aclosing(results(call, text, parameters, order)) as parts:
         async for part in parts:
             yield [record_of(part, row) for row in part.rows]
@@ -158,32 +96,69 @@ async def _run_timeboxed(call: Invocation, text: Datum, parameters: Datum, timeo
             yield [[dict(zip(part.columns, row, strict=True))] for row in part.rows]
 
 
-async def _case(call: Invocation, conditionals: Datum, otherwise: Datum, params: Datum) -> Pages:
+type _Statement = tuple[Datum, Datum]
+"""The text that a call has chosen, and its parameters."""
+
+
+def _case(conditionals: Datum, otherwise: Datum, params: Datum) -> _Statement:
     conditions, texts = present(conditionals, "conditionals")[::2], conditionals[1::2]
     if len(conditions) != len(texts):
         raise argument_error("`conditionals` must have a statement after each condition")
     for condition, text in zip(conditions, texts, strict=True):
         if not (condition is None or type(condition) is bool) or type(text) is not str:
             raise type_error("`conditionals` must have a boolean and a string in turn")
-    pairs = zip(conditions, texts, strict=True)
-    if not (chosen := next((text for condition, text in pairs if condition), otherwise)):
-        yield [[{}, []]]
-        return
-    async with aclosing(_run(call, chosen, params)) as pages:
-        async for page in pages:
-            yield page
+    return next(compress(texts, conditions), otherwise), params
 
 
-def _when(
-    call: Invocation, condition: Datum, then: Datum, otherwise: Datum, params: Datum
-) -> Pages:
-    return _case(call, [condition, present(then, "ifQuery")], otherwise, params)
+def _when(condition: Datum, then: Datum, otherwise: Datum, params: Datum) -> _Statement:
+    present(then, "ifQuery")
+    return then if condition else otherwise, params
+
+
+def _run_chosen(choose: Callable[..., _Statement], call: Invocation, *arguments: Datum) -> Pages:
+    text, parameters = choose(*arguments)
+    return _run(call, text, parameters) if text else _empty_map()
+
+
+async def _empty_map() -> Pages:
+    yield [[{}, []]]
+
+
+async def _chosen(choose: Callable[..., _Statement], call: Invocation, calls: Calls) -> Calls:
+    """Return the statements up to the first invalid call, which will fail when it runs alone."""
+    statements = []
+    with suppress(CypherError):
+        for arguments in calls:
+            statements.append(choose(*arguments))
+            await call.spend(2 + (len(arguments[0]) // 4 if type(arguments[0]) is list else 0))
+    return statements
+
+
+async def _run_ahead(
+    choose: Callable[..., _Statement] | None, call: Invocation, calls: Calls
+) -> list[Output | None]:
+    """Without ``choose``, the arguments are the text and the parameters."""
+    if POSITION in call.yielded:
+        return []
+    statements = calls if choose is None else await _chosen(choose, call, calls)
+    outputs: list[Output | None] = [
+        [[{}, []]] if choose and not text else None for text, _ in statements
+    ]
+    for group in await groups_of(call, statements):
+        columns, answers = group.program.columns, await answers_of(call, group)
+        for index, parameters in group.calls:
+            if (rows := answers.get(index)) is not None:
+                outputs[index] = [(dict(zip(columns, row, strict=False)), []) for row in rows]
+            elif not group.program.requirements.calls:
+                outputs[index] = _run(call, statements[index][0], parameters)
+            await call.spend(1 + len(rows or ()))
+    return outputs
 
 
 def _statements_in(call: Invocation, script: str) -> Iterator[str]:
     """Split at semicolons, and leave out a shell's ``:begin``, ``:commit`` and ``:rollback``."""
     begin = None
-    for token in _tokens(call, script):
+    for token in tokens_in(call, script):
         if token.key in (";", END):
             if begin is not None:
                 yield script[begin : token.start]
@@ -209,9 +184,7 @@ async def _run_many(call: Invocation, script: Datum, parameters: Datum, config: 
 async def _first_column(call: Invocation, text: Datum, parameters: Datum, *, many: bool) -> Records:
     values: list[Datum] = []
     size = 0
-    async with aclosing(
-        results(call, _with_variables(call, text, parameters), parameters)
-    ) as parts:
+    async with aclosing(results(call, with_variables(call, text, parameters), parameters)) as parts:
         async for part in parts:
             if not part.columns:
                 raise argument_error("the statement must return a column")
@@ -223,6 +196,27 @@ async def _first_column(call: Invocation, text: Datum, parameters: Datum, *, man
     return [[values]]
 
 
+async def _first_columns(
+    call: Invocation, calls: Calls, *, many: bool
+) -> AsyncGenerator[list[Datum]]:
+    answers: dict[int, list[list[Datum]]] = {}
+    for group in await groups_of(call, calls):
+        answers |= await answers_of(call, group)
+    values: list[Datum] = []
+    for index, arguments in enumerate(calls):
+        if (rows := answers.get(index)) is not None:
+            values.append([row[0] for row in rows] if many else rows[0][0] if rows else None)
+            continue
+        alone = call.on(call.store)
+        try:
+            ((value,),) = await _first_column(alone, *arguments, many=many)
+        finally:
+            alone.release()
+        yield [*values, value]
+        values = []
+    yield values
+
+
 _S, _M = Kind.STRING, Kind.MAP
 _STATEMENT: Final = {"statement": _S, "params": _M}
 _BRANCH: Final = {"elseQuery": _S, "params": _M}
@@ -231,7 +225,14 @@ _dynamic: Final = partial(built_in, is_guard=True)  # the inner statement may ha
 _positioned: Final = partial(_dynamic, gives_positions=True)
 
 TABLE: Final = (
-    _positioned("apoc.cypher.run", _STATEMENT, _VALUE, _run, "Runs a statement that only reads."),
+    _positioned(
+        "apoc.cypher.run",
+        _STATEMENT,
+        _VALUE,
+        _run,
+        "Runs a statement that only reads.",
+        ahead=partial(_run_ahead, None),
+    ),
     _dynamic(
         "apoc.cypher.runTimeboxed",
         {**_STATEMENT, "timeout": Kind.INTEGER},
@@ -262,13 +263,14 @@ TABLE: Final = (
             f"apoc.{'do.' * writes}{name}",
             {**takes, **_BRANCH},
             _VALUE,
-            body,
+            partial(_run_chosen, choose),
             f"Runs the {'read-only ' * (not writes)}statement that {chooser}.",
             *("", {}),
+            ahead=None if writes else partial(_run_ahead, choose),
             writes=writes,
         )
         for writes in (False, True)
-        for name, takes, body, chooser in (
+        for name, takes, choose, chooser in (
             ("when", {"condition": Kind.BOOLEAN, "ifQuery": _S}, _when, "a condition selects"),
             ("case", {"conditionals": Kind.LIST}, _case, "follows the first true condition"),
         )
@@ -282,6 +284,7 @@ FUNCTIONS: Final = tuple(
         {"value": kind},
         partial(_first_column, many=kind is Kind.LIST),
         f"Returns {what} of a statement that only reads.",
+        batch_body=partial(_first_columns, many=kind is Kind.LIST),
     )
     for name, kind, what in (
         ("Single", Kind.ANY, "the first value"),

@@ -10,7 +10,6 @@ from typing import Final
 from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
-from cluster_core.cypher.procedures.apoc.dynamic import results
 from cluster_core.cypher.procedures.apoc.export_cypher import CypherFormat
 from cluster_core.cypher.procedures.apoc.export_formats import (
     CsvFormat,
@@ -19,6 +18,7 @@ from cluster_core.cypher.procedures.apoc.export_formats import (
     TableFormat,
 )
 from cluster_core.cypher.procedures.apoc.export_graphml import GraphMlFormat
+from cluster_core.cypher.procedures.apoc.inner_statements import results
 from cluster_core.cypher.procedures.arguments import (
     elements_of,
     flag_option,

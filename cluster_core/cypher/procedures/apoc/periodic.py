@@ -18,13 +18,8 @@ from cluster_core.cypher.dynamic_order import POSITION, DynamicOrder
 from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.list_paths import ITEM, ListPaths, of_container, of_entry
 from cluster_core.cypher.parser.lexer import PARAMETER, tokens_of
-from cluster_core.cypher.procedures.apoc.dynamic import (
-    STATISTICS,
-    binding,
-    inside,
-    prefixed,
-    record_of,
-)
+from cluster_core.cypher.procedures.apoc.dynamic import STATISTICS, record_of
+from cluster_core.cypher.procedures.apoc.inner_statements import binding, inside, prefixed
 from cluster_core.cypher.procedures.arguments import flag_option, integer_option, option, present
 from cluster_core.cypher.procedures.signatures import Invocation, Records, built_in
 from cluster_core.cypher.semantics.sizes import weight

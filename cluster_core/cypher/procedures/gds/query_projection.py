@@ -10,7 +10,7 @@ from typing import Final
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures.algo.options import Options
-from cluster_core.cypher.procedures.apoc.dynamic import results
+from cluster_core.cypher.procedures.apoc.inner_statements import results
 from cluster_core.cypher.procedures.arguments import elements_of, present
 from cluster_core.cypher.procedures.gds.aggregation import CypherProjection
 from cluster_core.cypher.procedures.gds.calls import JOB_OPTIONS, one_row

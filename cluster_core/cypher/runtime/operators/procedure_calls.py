@@ -180,7 +180,6 @@ class ProcedureInvocation:
             raise TooLarge.beyond("cypher_memory_bytes_max", limit, detail) from None
 
     def release(self) -> None:
-        """End a call, and free its memory."""
         self._run.kept_bytes -= self.kept_bytes
         self.kept_bytes = 0
 

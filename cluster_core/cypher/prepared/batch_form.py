@@ -1,0 +1,88 @@
+"""The batch form of dynamic Cypher: one run of it stands for many with different parameters.
+
+The batch form of ``MATCH (n {id: $id}) RETURN n.name AS name`` is, in effect::
+
+    UNWIND $calls AS call
+    CALL (call) { MATCH (n {id: call[1].id}) RETURN n.name AS name }
+    RETURN name, call[0]
+
+Its plan may find the matches of a pattern in another order. So a query has a batch form only if it
+is repeatable, and none of its values depends on that order.
+"""
+
+from dataclasses import fields
+from operator import is_not
+from typing import Any, Final
+
+from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.scopes import StatementInfo
+from cluster_core.cypher.dynamic_order import CALLS
+from cluster_core.cypher.logical.analysis import is_repeatable
+from cluster_core.cypher.logical.node_usage import parts_of
+from cluster_core.cypher.parser.clauses import CallSubquery, Item, Projection, Query, Unwind
+from cluster_core.cypher.parser.expressions import (
+    Constant,
+    Parameter,
+    Property,
+    Subscript,
+    Variable,
+)
+from cluster_core.cypher.parser.walking import walk_syntax
+from cluster_core.cypher.statements import BatchForm
+
+__all__ = ["batch_form_of", "in_batch_form"]
+
+_CALL: Final = "\0call"
+
+
+def batch_form_of(query: bound_tree.Query, info: StatementInfo) -> BatchForm | None:
+    """Describe the batch form of a query that has not been rewritten, if it has one."""
+    if not query.columns or info.has_guards or not is_repeatable(query):
+        return None
+    parts = list(parts_of(query))
+    has_window = any(isinstance(it, bound_tree.Projection) and it.has_window for it in parts)
+    if has_window or (info.graphs and any(map(_depends_on_order, parts))):
+        return None
+    return BatchForm(frozenset(info.parameters), keeps_order=not info.graphs)
+
+
+def _depends_on_order(part: object) -> bool:
+    """A group has the key of its first row, and 1 and 1.0 are in one group."""
+    match part:
+        case bound_tree.Projection() if part.is_grouping:
+            return bool(part.values) or any(call.name != "count" for _, call in part.aggregates)
+        case bound_tree.Query():
+            return part.distinct
+        case bound_tree.Nested():
+            return part.kind not in ("COUNT", "EXISTS")
+        case bound_tree.Graph():
+            return part.selector is not None or any(link.shortest for link in part.links)
+    return False
+
+
+def in_batch_form(query: Query, columns: tuple[str, ...]) -> Query:
+    """Return the batch form of a syntax tree, which is changed and becomes a part of it."""
+    for part in list(walk_syntax(query)):
+        for item in part.items if isinstance(part, Projection) and part.final else ():
+            item.named = True
+        _read_from_call(part)
+    items = [Item(Variable(name), name, True) for name in columns]
+    items.append(Item(Subscript(Variable(_CALL), Constant(0)), "\0index", True))
+    unwind = Unwind(Parameter(CALLS), Variable(_CALL))
+    call = CallSubquery(query, [Variable(_CALL)], False, None)
+    return Query([[unwind, call, Projection(True, False, False, items, [], None, None, None)]])
+
+
+def _read_from_call(part: Any) -> None:
+    for name in (field.name for field in fields(part)):
+        if (new := _without_parameters(old := getattr(part, name))) is not old:
+            setattr(part, name, new)
+
+
+def _without_parameters(value: object) -> object:
+    if isinstance(value, Parameter):
+        return Property(Subscript(Variable(_CALL), Constant(1)), value.name)
+    if type(value) is list or type(value) is tuple:
+        items = list(map(_without_parameters, value))
+        return type(value)(items) if any(map(is_not, items, value)) else value
+    return value
