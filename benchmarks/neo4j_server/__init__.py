@@ -18,6 +18,7 @@ from benchmarks.harness.command import say
 from kotoba_server.daemon.dev_cluster import HOST, free_run
 
 __all__ = [
+    "HEAP",
     "LTS",
     "NEWEST",
     "QUICK_START",
@@ -29,6 +30,7 @@ __all__ = [
 
 LTS: Final = "5.26.30"
 NEWEST: Final = "2026.08.1"
+HEAP: Final = ("-Xms4g", "-Xmx4g")
 QUICK_START: Final = ("-Xmx3g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 """JVM options for tests. They save compilation at the cost of speed, so no benchmark uses them."""
 
@@ -62,7 +64,7 @@ def neo4j_server(
     version: str = LTS,
     *,
     settings: Mapping[str, object] | None = None,
-    jvm_options: Sequence[str] = ("-Xms4g", "-Xmx4g"),
+    jvm_options: Sequence[str] = HEAP,
     http_address: str | None = None,
     with_apoc: bool = False,
 ) -> Iterator[Neo4jServer]:
@@ -92,6 +94,7 @@ def neo4j_server(
     class_path = class_path_of(version, with_apoc=with_apoc)
     if with_apoc:
         _install_apoc(class_path, home / "plugins")
+        class_path = _without_hadoop(class_path)
     command = [java, *options, "-cp", class_path, str(_HERE / "Server.java"), str(home)]
     command += ["http"] if http_address else []
     log, pipe = home / "stderr.log", subprocess.PIPE
@@ -138,6 +141,12 @@ def _install_apoc(class_path: str, plugins: Path) -> None:
     for jar in map(Path, class_path.split(os.pathsep)):
         if jar.name.startswith("apoc-"):
             shutil.copy(jar, plugins)
+
+
+def _without_hadoop(class_path: str) -> str:
+    """APOC reads no file if it finds Hadoop, of which Neo4j has only the part for its importer."""
+    jars = class_path.split(os.pathsep)
+    return os.pathsep.join(jar for jar in jars if not Path(jar).name.startswith("hadoop-"))
 
 
 def class_path_of(version: str, *, with_apoc: bool = False) -> str:

@@ -21,7 +21,7 @@ from benchmarks.harness.cypher.database import TIMEOUT_MS, Bolt, Database, Http,
 from benchmarks.harness.cypher.shop import Table, write_csv
 from benchmarks.harness.http.systems import DYING_WITH_US
 from benchmarks.harness.usage import process_cpu_s, threads_cpu_s
-from benchmarks.neo4j_server import neo4j_server
+from benchmarks.neo4j_server import HEAP, neo4j_server
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 
 __all__ = ["ArcadeDB", "Neo4j", "installed_peers", "installed_servers", "warm_jvm"]
@@ -80,8 +80,9 @@ class Neo4j:
         self._folder = folder.absolute()
         self._stack = ExitStack()
         settings = {"server.directories.import": self._folder}
+        options = (*HEAP, "-Dapoc.import.file.enabled=true")
         server = self._stack.enter_context(
-            neo4j_server(folder, settings=settings, with_apoc=with_apoc)
+            neo4j_server(folder, settings=settings, jvm_options=options, with_apoc=with_apoc)
         )
         self.pid = server.pid
         self.bolt = self._stack.enter_context(closing(Bolt(server.address)))
