@@ -31,7 +31,8 @@ SCHEMA: Final = (
     f"CREATE VECTOR INDEX parent_vector FOR ()-[r:PARENT]-() ON r.vector {_VECTORS}",
 )
 NAMED_GRAPH: Final = (
-    "CALL gds.graph.drop('items', false)",
+    "CALL gds.graph.drop(['items', 'parents'], false)",
+    "CALL gds.graph.project('parents', 'Item', 'PARENT')",
     """CALL gds.graph.project('items', {Item: {properties: ['score', 'vector']}},
     {LINKS: {orientation: 'UNDIRECTED', properties: 'weight'}})""",
 )

@@ -29,8 +29,10 @@ _ENOUGH_MS: Final = 100
 """After two runs, a statement is repeated only until its runs have taken this long."""
 _ONCE_MS: Final = 400
 """In Kotoba, which has no JIT compiler, a run that takes this long is not repeated."""
-_TIMEOUT_S: Final = 30
+_TIMEOUT_S: Final = 60
 _WARM_UP_ROUNDS_MAX: Final = 5
+_REHEARSAL_S: Final = 0.03
+"""The time of each statement in a round of the warm-up."""
 _PROGRESS_STEP: Final = 50
 
 
@@ -71,8 +73,10 @@ def measure_neo4j(statements: Sequence[Statement], sizes: Sequence[int], folder:
 
     def rehearse() -> None:
         for statement in statements:
+            end = time.monotonic() + _REHEARSAL_S
             with suppress(Neo4jError, Refused):  # the measurement reports it
-                server.run(statement, sizes[0])
+                while time.monotonic() < end:
+                    server.run(statement, sizes[0])
 
     with closing(Neo4j(folder, with_apoc=True)) as database:
         names = database.execute("SHOW FUNCTIONS YIELD name RETURN toLower(name)", {})

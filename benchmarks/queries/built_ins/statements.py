@@ -96,18 +96,21 @@ def _algorithms() -> Iterator[Statement]:
 def _algorithm(name: str, algorithm: str, mode: str | None) -> Statement:
     """After a ``MATCH``, the mode ``write`` is part of its transaction, and can be rolled back."""
     procedure, options, after = PROCEDURES[name], [*_OPTIONS.get(algorithm, ())], []
+    # Closeness searches from every node, which among the links would take a minute.
+    graph, edges = ("parents", "PARENT") if algorithm == "closeness" else ("items", "LINKS")
     if mode is None:
-        options += ["nodeLabels: 'Item'", "relationshipTypes: 'LINKS'"]
+        options += ["nodeLabels: 'Item'", f"relationshipTypes: '{edges}'"]
     elif mode in ("mutate", "write"):
         gives = PROCEDURES[name.removesuffix(".estimate")].gives
         if "relationshipsWritten" in gives:
             options.append(f"{mode}RelationshipType: 'RESULT'")
-            after = ["CALL gds.graph.relationships.drop('items', 'RESULT')"]
+            after = [f"CALL gds.graph.relationships.drop('{graph}', 'RESULT')"]
         else:
-            after = ["CALL gds.graph.nodeProperties.drop('items', 'result')"]
+            after = [f"CALL gds.graph.nodeProperties.drop('{graph}', 'result')"]
         if gives.keys() & {"nodePropertiesWritten", "similarityPairs"}:
             options.append(f"{mode}Property: 'result'")
-    arguments = f"{"'items', " if mode else ''}{{{', '.join(options)}}}"
+    configuration = f"{{{', '.join(options)}}}"
+    arguments = f"'{graph}', {configuration}" if mode else configuration
     counts = ", ".join(f"count({output})" for output in procedure.gives)
     text = f"""MATCH (source:Item {{id: 0}}), (target:Item {{id: $rows - 1}})
         CALL {name}({arguments}) YIELD {", ".join(procedure.gives)} RETURN {counts}"""
