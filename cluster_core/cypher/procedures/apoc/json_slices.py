@@ -13,7 +13,7 @@ from msgspec import Raw
 
 from cluster_core.cypher.functions.apoc.json_parser import parse_json
 from cluster_core.cypher.procedures.signatures import Invocation
-from cluster_core.cypher.semantics.sizes import bounded, weight
+from cluster_core.cypher.semantics.sizes import ITEM_BYTES, require_room, weight
 from cluster_core.cypher.values import Datum
 
 __all__ = ["SlicedParser"]
@@ -35,8 +35,9 @@ class SlicedParser:
         """Raises CypherError and TooLarge. Only standard JSON can be divided."""
         members = self._members(text) if len(text) > _SLICE_BYTES and level < _LEVELS_MAX else None
         if members is None:
-            value = bounded(parse_json(self._call.meter, text))
-            self._keep(size := weight(value))
+            value = parse_json(self._call.meter, text)
+            require_room((size := weight(value)) - ITEM_BYTES)
+            self._keep(size)
             await self._call.spend(10 + size // 64)
             return value
         self._keep(borrowed := len(text) + _MEMBER_BYTES * len(members))

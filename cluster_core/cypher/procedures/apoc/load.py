@@ -4,6 +4,7 @@ import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from functools import partial
+from itertools import batched
 from typing import Final
 from urllib.parse import quote
 
@@ -81,23 +82,38 @@ async def _parsed(parser: SlicedParser, piece: Piece) -> Datum:
         raise Unreadable(f"in or after line {piece.line}: {cause}") from None
 
 
+async def _values_in(
+    call: Invocation, parser: SlicedParser, piece: Piece, steps: list[re.Match[str]]
+) -> list[Datum]:
+    """An array that starts with an object stands for its items."""
+    value = await _parsed(parser, piece)
+    value = await _selected(call, value, steps) if steps else value
+    is_of_maps = type(value) is list and (not value or type(value[0]) is dict)
+    values: list[Datum] = value[1:] if piece.is_run else value if is_of_maps else [value]
+    for item in values:  # The document may exceed the limit of a value; a row may not.
+        await call.spend(weight(item) // 64)
+    return values
+
+
 async def _values(call: Invocation, url: str, path: str) -> AsyncGenerator[list[Datum]]:
-    """Yield lists of values. An array that starts with an object stands for its items."""
+    """Yield lists of values, for each chunk of the file."""
     steps = _steps_of(path)
     splitter, parser = JsonSplitter(cuts_arrays=not steps), SlicedParser(call)
     async with aclosing(call.store.read_text(url)) as chunks:
         async for chunk in chunks:
             await call.spend(len(chunk) // 16)
-            for piece in splitter.feed(chunk):
-                value = await _selected(call, await _parsed(parser, piece), steps)
-                is_of_maps = type(value) is list and (not value or type(value[0]) is dict)
-                values = value[1:] if piece.is_run else value if is_of_maps else [value]
-                for begin in range(0, len(values), _PAGE_VALUES):
-                    page = values[begin : begin + _PAGE_VALUES]
-                    for item in page:  # The document may exceed the limit of a value; a row not.
-                        await call.spend(weight(item) // 64)
-                    yield page
-                parser.release()
+            values: list[Datum] = []
+            failure = None
+            try:
+                for piece in splitter.feed(chunk):
+                    values += await _values_in(call, parser, piece, steps)
+            except Unreadable as error:  # the documents before it count
+                failure = error
+            for page in batched(values, _PAGE_VALUES, strict=False):
+                yield list(page)
+            parser.release()
+            if failure is not None:
+                raise failure
     yield bounded(await _parsed(parser, splitter.rest()))
 
 
