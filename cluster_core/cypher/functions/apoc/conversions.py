@@ -24,6 +24,7 @@ from cluster_core.graph.model.temporal import Temporal
 __all__ = ["TABLE", "JsonWriter", "kind_name", "to_list", "type_name"]
 
 _TYPE_NAMES: Final = {"DATETIME": "DATE_TIME", "LOCAL_DATETIME": "LOCAL_DATE_TIME"}
+_AS_IS: Final = frozenset((NoneType, bool, int, str))
 _FORMATTED_BYTES: Final = 16 * ITEM_BYTES
 """Counted for each value that JSON has no type for. It also bounds the time, at 5 µs for each."""
 
@@ -53,6 +54,11 @@ def _point_entries(point: Point) -> dict[str, Datum]:
     return {"crs": point.system.name, "x": x, "y": y, "z": z}
 
 
+def _are_json(items: list[Datum]) -> bool:
+    kinds = set(map(type, items))
+    return kinds <= _AS_IS or (kinds == {float} and all(map(math.isfinite, items)))
+
+
 class JsonWriter:
     """Converts values to JSON's types. An element adds its properties, so sizes are counted."""
 
@@ -68,12 +74,12 @@ class JsonWriter:
 
     def _plain(self, value: Datum) -> Datum:
         kind = type(value)
-        if value is None or kind in (str, int, bool) or (kind is float and math.isfinite(value)):
+        if kind in _AS_IS or (kind is float and math.isfinite(value)):
             return value
         if kind is list:
-            return list(map(self._plain, value))
+            return value if _are_json(value) else list(map(self._plain, value))
         if kind is dict:
-            return {key: self._plain(item) for key, item in value.items()}
+            return {key: it if type(it) in _AS_IS else self._plain(it) for key, it in value.items()}
         if kind is Path:
             return self._plain(to_list(value))
         if kind is bytes:

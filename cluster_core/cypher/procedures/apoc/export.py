@@ -137,10 +137,9 @@ class _Export:
 
     async def schema(self) -> _Texts:
         assert isinstance(self._format, CypherFormat)
-        store = self._call.store
-        nodes, edges = await store.count(Search("nodes")), await store.count(Search("edges"))
+        ((nodes, edges),) = await self._call.rows_of("RETURN COUNT { () }, COUNT { ()-->() }")
         self._source = f"database: nodes({nodes}), rels({edges})"
-        self._format.use_schema(await store.indexes(), is_whole=True)
+        self._format.use_schema(await self._call.store.indexes(), is_whole=True)
         yield self._format.begin_graph([], [])
 
     def _listed(self, noun: str, find: Callable[[], Awaitable[list[Element]]]) -> _Texts:

@@ -13,7 +13,8 @@ from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.procedures.arguments import flag_option, option
 from cluster_core.cypher.semantics.arithmetic import text_of
-from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship, kind_of
+from cluster_core.cypher.values import NESTED, Datum, Element, Kind, Node, Path, Relationship
+from cluster_core.graph.model.spatial import Point
 
 __all__ = ["CsvFormat", "Format", "JsonFormat", "TableFormat"]
 
@@ -26,7 +27,7 @@ _LAYOUTS: Final = {
     "JSON_ID_AS_KEYS": ('{"nodes":{', '},"rels":{', "}}"),
 }
 """The text before the nodes, between them and the relationships, and after these."""
-_AS_JSON: Final = Kind.LIST | Kind.MAP | Kind.ELEMENT | Kind.PATH | Kind.POINT | Kind.BYTES
+_AS_JSON: Final = NESTED | {Point, bytes}
 
 
 class Format(ABC):
@@ -130,7 +131,7 @@ class CsvFormat(TableFormat):
     def _cell(self, value: Datum) -> str:
         if value is None:
             return '""' if self._quotes_all and not self._keeps_nulls else ""
-        text = self._json(self._plain(value)) if kind_of(value) & _AS_JSON else text_of(value)
+        text = self._json(self._plain(value)) if type(value) in _AS_JSON else text_of(value)
         if self._escapes and type(value) not in (int, float):
             text = escaped(text) if self._is_graph or is_formula(text) else text
         is_plain = not (self._quotes_all or self._delimiter in text or _NEEDS_QUOTES.search(text))
