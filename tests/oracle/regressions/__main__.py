@@ -17,6 +17,7 @@ from tests.oracle.cases import Case
 from tests.oracle.corpora import corpora_for, sample
 from tests.oracle.recording import CACHE
 from tests.oracle.regressions import (
+    column_calls,
     contexts,
     copied_values,
     corrections,
@@ -54,6 +55,7 @@ def main(arguments: list[str] | None = None) -> int:
         *drawn("overwrites", overwrites.cases, options.overwrites),
         *drawn("merges", repeated_keys.cases, options.merges),
         *drawn("copies", copied_values.cases, options.copies),
+        *drawn("columns", column_calls.cases, options.columns),
         *drawn("compiled", small_reads.cases, options.compiled),
     ]
     schedules = drawn("schedules", interleavings.schedules, options.schedules)
@@ -102,6 +104,7 @@ def _parser() -> argparse.ArgumentParser:
     option("--merges", type=int, default=100, help="statements that merge repeated keys")
     option("--copies", type=int, default=60, help="loaders that copy a value of each row's call")
     option("--compiled", type=int, default=40, help="small reads, repeated until they are compiled")
+    option("--columns", type=int, default=72, help="calls of built-in names over hundreds of rows")
     option("--schedules", type=int, default=150, help="schedules of two or three clients")
     option("--workloads", type=int, default=108, help="statements and batches, half of them large")
     option("--roles", type=int, default=50, help="role scripts whose effect is compared")
