@@ -1,14 +1,25 @@
-"""Components of temporal values, such as ``value.year``."""
+"""Components of temporal values, such as ``value.year``. The public tables also serve arrays."""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from cluster_core.graph.model.temporal import DateTime, Duration, Instant, Temporal
-from cluster_core.graph.model.temporal.days import civil, days_of, week_date
+from cluster_core.graph.model.temporal.days import Integers, civil, first_day, monday, week_date
 from cluster_core.graph.model.temporal.types import SECOND_NS, offset_text, split
 from cluster_core.graph.model.temporal.zones import Zone
 
-__all__ = ["UNIT_NS", "Parts", "component", "first_of_quarter", "parts_of"]
+__all__ = [
+    "FIRST_DAYS",
+    "OF_DATE",
+    "OF_TIME",
+    "UNIT_NS",
+    "Parts",
+    "Reader",
+    "component",
+    "parts_of",
+]
+
+type Reader = Callable[[Integers], Integers]
 
 UNIT_NS: Final = {
     "hour": 3600 * SECOND_NS,
@@ -35,11 +46,6 @@ def parts_of(value: Instant) -> Parts:
     return Parts(getattr(value, "days", None), getattr(value, "nanos", None), zone, offset_s)
 
 
-def first_of_quarter(days: int) -> int:
-    year, month, _ = civil(days)
-    return days_of(year, month - (month - 1) % 3)
-
-
 def component(value: Temporal, name: str) -> int | str:
     """Return a component by its case-insensitive name."""
     key = name.lower()
@@ -48,8 +54,8 @@ def component(value: Temporal, name: str) -> int | str:
             return _OF_DURATION[key](value)
     elif key in _OF_INSTANT:
         part, read = _OF_INSTANT[key]
-        if hasattr(value, part):
-            return read(getattr(value, part))
+        if (source := getattr(value, part, None)) is not None:
+            return read(source)
     elif key == "timezone" and hasattr(value, "offset_s"):
         return (
             value.zone
@@ -59,24 +65,57 @@ def component(value: Temporal, name: str) -> int | str:
     raise ValueError(f"a {value.name} has no {name[:80]!r}")
 
 
+def _first_of_years(years: int) -> Reader:
+    """As in Neo4j, a negative year is truncated toward zero."""
+
+    def first(days: Integers) -> Integers:
+        year = civil(days)[0]
+        return first_day((year + (year < 0) * (years - 1)) // years * years)
+
+    return first
+
+
+def _first_of_quarter(days: Integers) -> Integers:
+    year, month, _ = civil(days)
+    return first_day(year, month - (month - 1) % 3)
+
+
+FIRST_DAYS: Final[dict[str, Reader]] = {
+    "millennium": _first_of_years(1000),
+    "century": _first_of_years(100),
+    "decade": _first_of_years(10),
+    "year": _first_of_years(1),
+    "weekyear": lambda days: monday(first_day(week_date(days)[0]) + 3),
+    "quarter": _first_of_quarter,
+    "month": lambda days: days - civil(days)[2] + 1,
+    "week": monday,
+}
+"""By the unit of a truncation."""
+
+OF_DATE: Final[dict[str, Reader]] = {
+    "year": lambda days: civil(days)[0],
+    "quarter": lambda days: (civil(days)[1] + 2) // 3,
+    "month": lambda days: civil(days)[1],
+    "day": lambda days: civil(days)[2],
+    "weekyear": lambda days: week_date(days)[0],
+    "week": lambda days: week_date(days)[1],
+    "ordinalday": lambda days: days - first_day(civil(days)[0]) + 1,
+    **dict.fromkeys(("weekday", "dayofweek"), lambda days: days - monday(days) + 1),
+    **dict.fromkeys(
+        ("quarterday", "dayofquarter"), lambda days: days - _first_of_quarter(days) + 1
+    ),
+}
+OF_TIME: Final[dict[str, Reader]] = {
+    "hour": lambda nanos: nanos // UNIT_NS["hour"],
+    "minute": lambda nanos: nanos // UNIT_NS["minute"] % 60,
+    "second": lambda nanos: nanos // SECOND_NS % 60,
+    "millisecond": lambda nanos: nanos % SECOND_NS // 10**6,
+    "microsecond": lambda nanos: nanos % SECOND_NS // 10**3,
+    "nanosecond": lambda nanos: nanos % SECOND_NS,
+}
 _OF_INSTANT: Final[dict[str, tuple[str, Callable[[int], int | str]]]] = {
-    "year": ("days", lambda days: civil(days)[0]),
-    "quarter": ("days", lambda days: (civil(days)[1] + 2) // 3),
-    "month": ("days", lambda days: civil(days)[1]),
-    "day": ("days", lambda days: civil(days)[2]),
-    "weekyear": ("days", lambda days: week_date(days)[0]),
-    "week": ("days", lambda days: week_date(days)[1]),
-    "weekday": ("days", lambda days: week_date(days)[2]),
-    "dayofweek": ("days", lambda days: week_date(days)[2]),
-    "ordinalday": ("days", lambda days: days - days_of(civil(days)[0]) + 1),
-    "dayofquarter": ("days", lambda days: days - first_of_quarter(days) + 1),
-    "quarterday": ("days", lambda days: days - first_of_quarter(days) + 1),
-    "hour": ("nanos", lambda nanos: nanos // UNIT_NS["hour"]),
-    "minute": ("nanos", lambda nanos: nanos // UNIT_NS["minute"] % 60),
-    "second": ("nanos", lambda nanos: nanos // SECOND_NS % 60),
-    "millisecond": ("nanos", lambda nanos: nanos % SECOND_NS // 10**6),
-    "microsecond": ("nanos", lambda nanos: nanos % SECOND_NS // 10**3),
-    "nanosecond": ("nanos", lambda nanos: nanos % SECOND_NS),
+    **{name: ("days", read) for name, read in OF_DATE.items()},
+    **{name: ("nanos", read) for name, read in OF_TIME.items()},
     "offset": ("offset_s", offset_text),
     "offsetminutes": ("offset_s", lambda offset_s: split(offset_s, 60)[0]),
     "offsetseconds": ("offset_s", int),

@@ -4,12 +4,11 @@ A map may name a base value (``date``, ``time``, ``datetime``), which supplies t
 the map omits. Otherwise an omitted component has its minimum. The default zone is UTC.
 """
 
-from collections.abc import Callable
 from itertools import pairwise
 from math import isfinite
 from typing import Any, Final, TypeAlias
 
-from cluster_core.cypher.temporal.components import UNIT_NS, Parts, first_of_quarter, parts_of
+from cluster_core.cypher.temporal.components import FIRST_DAYS, UNIT_NS, Parts, parts_of
 from cluster_core.graph.model.temporal import (
     Date,
     Duration,
@@ -31,7 +30,7 @@ from cluster_core.graph.model.temporal.days import (
     week_date,
 )
 from cluster_core.graph.model.temporal.parsing import Amount, amount_of, duration_of, nanos_of
-from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, split
+from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
 from cluster_core.graph.model.temporal.zones import Zone, zone_from_text
 
 __all__ = ["MissingPart", "converted", "duration_from_map", "from_map", "now", "truncated"]
@@ -102,30 +101,13 @@ def truncated(name: str, unit: str, value: Instant, given: dict[str, Any], now_n
             fields.setdefault(unit, nanos % SECOND_NS // UNIT_NS[unit])
     elif unit == "day":
         start = start._replace(nanos=0)
-    elif unit in _FIRST_DAYS and "date" in name and start.days is not None:
-        start = start._replace(days=_FIRST_DAYS[unit](start.days), nanos=0)
+    elif unit in FIRST_DAYS and "date" in name and start.days is not None:
+        start = start._replace(days=FIRST_DAYS[unit](start.days), nanos=0)
     else:
         raise MissingPart(f"a {name} cannot be truncated to {unit[:80]!r}")
     if "timezone" in fields:
         start = start._replace(zone=fields["timezone"], offset_s=None)
     return _built(name, fields, start, now_ns)
-
-
-def _first_of_years(years: int) -> Callable[[int], int]:
-    """As in Neo4j, a negative year is truncated toward zero."""
-    return lambda days: days_of(split(civil(days)[0], years)[0] * years)
-
-
-_FIRST_DAYS: Final[dict[str, Callable[[int], int]]] = {
-    "millennium": _first_of_years(1000),
-    "century": _first_of_years(100),
-    "decade": _first_of_years(10),
-    "year": _first_of_years(1),
-    "weekyear": lambda days: days_of_week_date(week_date(days)[0]),
-    "quarter": first_of_quarter,
-    "month": lambda days: days - civil(days)[2] + 1,
-    "week": lambda days: days - week_date(days)[2] + 1,
-}
 
 
 def _require(what: str, value: Instant, *, has: int | None) -> int:
@@ -192,6 +174,8 @@ def _built(name: str, fields: Fields, start: Parts, now_ns: int) -> Instant:
 
 
 def _days(fields: Fields, start: int | None) -> int:
+    if start is not None and _OF_DATE.isdisjoint(fields):
+        return start
     named = [pair for pair in (*_CALENDARS, ("ordinalday",)) if not fields.keys().isdisjoint(pair)]
     if len(named) > 1:
         raise MissingPart("only one of month, week, quarter and ordinalDay can specify the day")
@@ -222,6 +206,8 @@ def _days(fields: Fields, start: int | None) -> int:
 def _nanos(fields: Fields, start: int | None) -> int:
     if start is None:
         _require_larger(fields, "hour", "minute", "second")
+    elif _OF_TIME.isdisjoint(fields):
+        return start
     seconds, fraction = divmod(start or 0, SECOND_NS)
     given = [unit for unit in ("millisecond", "microsecond", "nanosecond") if unit in fields]
     if given:
@@ -240,21 +226,24 @@ def _require_larger(fields: Fields, *units: str) -> None:
             raise ValueError(f"{smaller} cannot be given without {larger}")
 
 
-_MONTHS: Final = {"years": 12, "quarters": 3, "months": 1}
-_DAYS: Final = {"weeks": 7, "days": 1}
-_NANOS: Final = {f"{unit}s": nanos for unit, nanos in UNIT_NS.items()}
+_DURATION_UNITS: Final = {
+    **{unit: (0, size) for unit, size in (("years", 12), ("quarters", 3), ("months", 1))},
+    **{unit: (1, size) for unit, size in (("weeks", 7), ("days", 1))},
+    **{f"{unit}s": (2, size) for unit, size in UNIT_NS.items()},
+}
+"""Each unit counts toward the months, the days or the nanoseconds: that index, and its size."""
 
 
 def duration_from_map(given: dict[str, Any]) -> Duration:
     amounts: dict[str, Amount] = {}
     for written, value in given.items():
-        if written.lower() not in _MONTHS | _DAYS | _NANOS:
+        if (unit := written.lower()) not in _DURATION_UNITS:
             raise ValueError(f"a duration has no {written[:80]!r}")
         if type(value) not in (int, float) or not isfinite(value):
             raise ValueError(f"{written} must be a finite number")
-        amounts[written.lower()] = amount_of(value)
-    months, days, nanos = (
-        sum(amounts.get(unit, 0) * size for unit, size in units.items())
-        for units in (_MONTHS, _DAYS, _NANOS)
-    )
-    return duration_of(months, days, nanos)
+        amounts[unit] = amount_of(value)
+    totals: list[Amount] = [0, 0, 0]
+    for unit, amount in amounts.items():
+        index, size = _DURATION_UNITS[unit]
+        totals[index] += amount * size
+    return duration_of(*totals)

@@ -15,15 +15,35 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import Final, NamedTuple
 
-from cluster_core.cypher.temporal.components import UNIT_NS, Parts, component
+from cluster_core.cypher.temporal.components import (
+    OF_DATE,
+    OF_TIME,
+    UNIT_NS,
+    Parts,
+    Reader,
+    component,
+)
 from cluster_core.graph.model.temporal import days as calendar
+from cluster_core.graph.model.temporal.days import Integers
 from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS, Duration, offset_text
 from cluster_core.graph.model.temporal.zones import Zone, abbreviation, placed, zone_from_text
 
-__all__ = ["Fields", "Pattern", "format_duration", "pattern_of", "tokens_of", "zone_of"]
+__all__ = [
+    "DURATION_COMPONENTS",
+    "Field",
+    "Fields",
+    "Item",
+    "Missing",
+    "Pattern",
+    "format_duration",
+    "pattern_of",
+    "tokens_of",
+    "zone_of",
+    "zone_text",
+]
 
 _CHARACTERS_MAX: Final = 200
 _TOKEN: Final = re.compile(r"([A-Za-z])\1*|'(?:[^']|'')*'|.", re.DOTALL)
@@ -81,17 +101,17 @@ _ZONE_TEXT: Final = re.compile(rf"(?:GMT|UTC)?{_OFFSET}|[A-Za-z][\w/+-]{{0,40}}"
 _GMT_TEXT: Final = re.compile(r"GMT(?:[+-]\d\d?(?::\d\d)?)?", re.ASCII)
 _FRACTION_TEXT: Final = re.compile(r"(?:\.(\d{1,9}))?", re.ASCII)
 
-_OF_DAYS: Final[dict[str, Callable[[int], int]]] = {
-    "G": lambda days: int(calendar.civil(days)[0] > 0),
-    "y": lambda days: year if (year := calendar.civil(days)[0]) > 0 else 1 - year,
-    "u": lambda days: calendar.civil(days)[0],
-    "Y": lambda days: calendar.week_date(days)[0],
-    "Q": lambda days: (calendar.civil(days)[1] + 2) // 3,
-    "M": lambda days: calendar.civil(days)[1],
-    "w": lambda days: calendar.week_date(days)[1],
-    "D": lambda days: days - calendar.days_of(calendar.civil(days)[0]) + 1,
-    "d": lambda days: calendar.civil(days)[2],
-    "e": lambda days: calendar.week_date(days)[2],
+_OF_DAYS: Final[dict[str, Reader]] = {
+    "G": lambda days: 1 * (calendar.civil(days)[0] > 0),
+    "y": lambda days: abs(year := calendar.civil(days)[0]) + (year <= 0),
+    "u": OF_DATE["year"],
+    "Y": OF_DATE["weekyear"],
+    "Q": OF_DATE["quarter"],
+    "M": OF_DATE["month"],
+    "w": OF_DATE["week"],
+    "D": OF_DATE["ordinalday"],
+    "d": OF_DATE["day"],
+    "e": OF_DATE["weekday"],
     "F": lambda days: (calendar.civil(days)[2] + 6) // 7,
     # In the USA a week starts on Sunday, and belongs to the year of its Saturday.
     "c": lambda days: (days + 4) % 7 + 1,
@@ -99,20 +119,20 @@ _OF_DAYS: Final[dict[str, Callable[[int], int]]] = {
     "us_week": lambda days: (_OF_DAYS["D"](_saturday(days)) + 6) // 7,
     "W": lambda days: (calendar.civil(days)[2] + _saturday(days) - days + 6) // 7,
 }
-_OF_NANOS: Final[dict[str, Callable[[int], int]]] = {
+_OF_NANOS: Final[dict[str, Reader]] = {
     "a": lambda nanos: nanos // (DAY_NS // 2),
-    "H": lambda nanos: nanos // UNIT_NS["hour"],
-    "k": lambda nanos: nanos // UNIT_NS["hour"] or 24,
+    "H": OF_TIME["hour"],
+    "k": lambda nanos: (nanos // UNIT_NS["hour"] - 1) % 24 + 1,
     "K": lambda nanos: nanos // UNIT_NS["hour"] % 12,
-    "h": lambda nanos: nanos // UNIT_NS["hour"] % 12 or 12,
-    "m": lambda nanos: nanos // UNIT_NS["minute"] % 60,
-    "s": lambda nanos: nanos // SECOND_NS % 60,
+    "h": lambda nanos: (nanos // UNIT_NS["hour"] - 1) % 12 + 1,
+    "m": OF_TIME["minute"],
+    "s": OF_TIME["second"],
     "A": lambda nanos: nanos // UNIT_NS["millisecond"],
     "N": lambda nanos: nanos,
-    "millis": lambda nanos: nanos % SECOND_NS // UNIT_NS["millisecond"],
-    **dict.fromkeys("nSf", lambda nanos: nanos % SECOND_NS),
+    "millis": OF_TIME["millisecond"],
+    **dict.fromkeys("nSf", OF_TIME["nanosecond"]),
 }
-_OF_DURATION: Final = {
+DURATION_COMPONENTS: Final = {
     **dict.fromkeys("yYu", "years"),
     **dict.fromkeys("dD", "days"),
     **dict.fromkeys("hHkK", "hours"),
@@ -139,22 +159,30 @@ _RANGES: Final = {
 }
 
 
-def _saturday(days: int) -> int:
+def _saturday(days: Integers) -> Integers:
     """Return the first Saturday from this day on."""
     return days + (2 - days) % 7
 
 
-class _Missing(ValueError):
+class Missing(ValueError):
     """The value or the text lacks a field. An optional section is then left out."""
 
 
-class _Field(NamedTuple):
-    letter: str
-    width: int
+class Field:
+    """A run of one pattern letter. Instances are shared, and know how to write their value."""
 
-    @property
-    def names(self) -> dict[int, str] | None:
+    def __init__(self, letter: str, width: int) -> None:
+        self.letter: Final = letter
+        self.width: Final = width
+        self.is_date: Final = letter in _OF_DAYS
+        self.read: Final = _OF_DAYS.get(letter) or _OF_NANOS.get(letter)
+        """Computes the number from the days or the nanoseconds. A time zone has none."""
+        self.names: Final = self._names()
         """The words for the field's values, unless it is written otherwise."""
+        self.is_number: Final = self.names is None and letter not in f"f{_ZONE_LETTERS}"
+        self.text: Final = self._writer()
+
+    def _names(self) -> dict[int, str] | None:
         if self.letter in ("a", "G"):
             return dict(enumerate(("AM", "PM") if self.letter == "a" else ("BC", "AD")))
         if self.width < 3 or self.letter not in ("M", "e", "Q"):
@@ -163,12 +191,30 @@ class _Field(NamedTuple):
         length = {3: 3, 5: 1}.get(self.width)
         return {number: word[:length] for number, word in enumerate(words, 1)}
 
-    @property
-    def is_number(self) -> bool:
-        return self.names is None and self.letter not in f"f{_ZONE_LETTERS}"
+    def _writer(self) -> Callable[[int], str]:
+        letter, width = self.letter, self.width
+        if self.names is not None:
+            return self.names.__getitem__
+        if letter == "S":
+            return lambda number: f"{number:09}"[:width]
+        if letter == "f":
+            return lambda number: f".{number:09}".rstrip("0") if number else ""
+        if letter not in _YEARS:
+            return f"%0{width}d".__mod__
+        if width == 2:
+            return lambda number: f"{abs(number) % 100:02}"
+
+        def year(number: int) -> str:
+            is_signed = number < 0 or (letter == "u" and width >= 4 and number >= 10**width)
+            return f"{number:+0{width + 1}}" if is_signed else str(number).zfill(width)
+
+        return year
 
 
-type _Item = str | _Field | tuple[_Item, ...]
+_shared_field: Final = cache(Field)
+
+
+type Item = str | Field | tuple[Item, ...]
 """Literal text, a field, or an optional section."""
 
 
@@ -185,8 +231,9 @@ class Fields:
 
     def parts(self) -> Parts:
         """Return the date and the time, each if its fields are complete."""
+        numbers = self.numbers
         for letter, (least, most) in _RANGES.items():
-            if not least <= self.numbers.get(letter, least) <= most:
+            if letter in numbers and not least <= numbers[letter] <= most:
                 raise ValueError(f"the field {letter!r} must be from {least} to {most}")
         days, nanos, offset_s = self._days(), self._nanos(), self.offset_s
         if nanos is not None and nanos >= DAY_NS:
@@ -219,8 +266,8 @@ class Fields:
         if "w" in numbers and "d" not in numbers:
             days = calendar.days_of_week_date(year) + 7 * numbers["w"] + numbers.get("e", 1) - 8
         carried, nanos = divmod(Fields({"K": 0, "a": 0, **numbers})._nanos() or 0, DAY_NS)
-        zone = next(it for it in (self.offset_s, self.zone, default_zone) if it is not None)
-        return placed(days + carried, nanos, zone).epoch_ns
+        zone = self.zone if self.offset_s is None else self.offset_s
+        return placed(days + carried, nanos, default_zone if zone is None else zone).epoch_ns
 
     def _year(self, default: int | None = None) -> int | None:
         if "y" in self.numbers and self.numbers.get("G") == 0:
@@ -230,7 +277,8 @@ class Fields:
     def _days(self) -> int | None:
         numbers, year = self.numbers, self._year()
         if year is not None and {"M", "d"} <= numbers.keys():
-            day = min(numbers["d"], calendar.month_length(year, numbers["M"]))  # as in Java
+            if (day := numbers["d"]) > 28:
+                day = min(day, calendar.month_length(year, numbers["M"]))  # as in Java
             return calendar.days_of(year, numbers["M"], day)
         if year is not None and "D" in numbers:
             return calendar.days_of_ordinal_date(year, numbers["D"])
@@ -238,7 +286,7 @@ class Fields:
             return calendar.days_of_week_date(numbers["Y"], numbers["w"], numbers["e"])
         if {"us_year", "us_week"} <= numbers.keys() and numbers.keys() & {"c", "e"}:
             weekday = numbers["c"] if "c" in numbers else numbers["e"] % 7 + 1
-            first = _saturday(calendar.days_of(numbers["us_year"]))
+            first: int = _saturday(calendar.days_of(numbers["us_year"]))
             return first + 7 * numbers["us_week"] + weekday - 14
         return None
 
@@ -259,22 +307,65 @@ class Fields:
         return seconds * SECOND_NS + numbers.get("n", 0) + numbers.get("millis", 0) * 10**6
 
 
-@dataclass(frozen=True, slots=True)
+class _Number(NamedTuple):
+    """A numeric field, as the parser reads it at its place in a pattern."""
+
+    letter: str
+    digits: re.Pattern[str]
+    is_short_year: bool
+    """Two digits stand for a year within a century."""
+
+
+type _Step = str | _Number | Field | list[_Step]
+
+
+@dataclass(frozen=True)
 class Pattern:
-    items: tuple[_Item, ...]
+    items: tuple[Item, ...]
     is_legacy: bool
     is_built_in: bool
 
     def format(self, parts: Parts) -> str:
-        return "".join(_formatted(self.items, parts))
+        return _formatted(self.items, parts)
 
     def parse(self, text: str, first_year: int = 2000) -> Fields:
         """Read the fields. A year of two digits is one of the hundred from ``first_year``."""
         parser = _Parser(text, self, first_year)
-        parser.read(self.items)
+        parser.read(self._steps)
         if parser.position < len(text) and not self.is_legacy:
             raise parser.mismatch()
         return parser.fields
+
+    @cached_property
+    def _steps(self) -> list[_Step]:
+        return self._steps_of(self.items)
+
+    def _steps_of(self, items: tuple[Item, ...]) -> list[_Step]:
+        steps: list[_Step] = []
+        reserved = 0  # the fewest digits of the numbers that follow directly
+        for item in reversed(items):
+            if isinstance(item, Field) and item.is_number:
+                steps.append(item if item.letter == "S" else self._number(item, reserved))
+                reserved += item.width
+            else:
+                steps.append(self._steps_of(item) if isinstance(item, tuple) else item)
+                reserved = 0
+        return steps[::-1]
+
+    def _number(self, field: Field, reserved: int) -> _Number:
+        """In a built-in pattern, such as ``Hmm``, a number takes all but the reserved digits."""
+        letter, width = field.letter, field.width
+        is_year, is_adjacent = letter in _YEARS, reserved and not self.is_built_in
+        is_fixed = is_adjacent or (not self.is_legacy and width == 2 and letter != "D")
+        least = 1 if self.is_legacy else width
+        most = width if is_fixed else max(width, 14 if letter == "N" else 10)
+        sign = "[+-]?" * is_year + " *" * self.is_legacy
+        digits = _digits(least, most, sign, reserved * self.is_built_in)
+        return _Number(letter, digits, is_year and (width == 2 or (width == 1 and self.is_legacy)))
+
+
+def _digits(least: int, most: int, sign: str = "", reserved: int = 0) -> re.Pattern[str]:
+    return re.compile(f"{sign}[0-9]{{{least},{most}}}(?=[0-9]{{{reserved}}})")
 
 
 def tokens_of(pattern: str) -> list[str]:
@@ -294,7 +385,7 @@ def pattern_of(
     """Compile a pattern. That of a ``named`` format may use two more letters."""
     letters = _LEGACY_LETTERS if legacy else _NAMED_LETTERS if named else _LETTERS
     letters = "".join(_BUILT_IN_WIDTHS) if built_in else letters
-    sections: list[list[_Item]] = [[]]
+    sections: list[list[Item]] = [[]]
     for token in tokens_of(text):
         letter = token[0] if token.isascii() and token.isalpha() else None
         if letter is not None and letter not in letters:
@@ -317,59 +408,47 @@ def pattern_of(
     return Pattern(tuple(sections[0]), legacy, built_in)
 
 
-def _built_in_field(token: str) -> _Field:
+def _built_in_field(token: str) -> Field:
     letter, width = token[0], len(token)
     if width > (most := _BUILT_IN_WIDTHS[letter]):
         raise ValueError(f"{token!r} is not supported in a pattern; the longest is {letter * most}")
     if letter in "ec":
-        return _Field("c" if width < 3 else "e", width)
+        return _shared_field("c" if width < 3 else "e", width)
     return _field({"Y": "us_year", "w": "us_week"}.get(letter, letter), width, legacy=False)
 
 
-def _field(letter: str, width: int, legacy: bool) -> _Field:
+def _field(letter: str, width: int, legacy: bool) -> Field:
     if letter == "E":
-        return _Field("e", min(max(width, 3), 4 if legacy else 5))
+        return _shared_field("e", min(max(width, 3), 4 if legacy else 5))
     if legacy and letter in "uSZML":
         letter = {"u": "e", "S": "millis", "L": "M"}.get(letter, letter)
-        return _Field(letter, min(width, {"e": 2, "Z": 1, "M": 4}.get(letter, width)))
-    return _Field({"L": "M", "q": "Q"}.get(letter, letter), width)
+        return _shared_field(letter, min(width, {"e": 2, "Z": 1, "M": 4}.get(letter, width)))
+    return _shared_field({"L": "M", "q": "Q"}.get(letter, letter), width)
 
 
-def _formatted(items: tuple[_Item, ...], parts: Parts) -> Iterator[str]:
+def _formatted(items: tuple[Item, ...], parts: Parts) -> str:
+    text = ""
     for item in items:
         if isinstance(item, str):
-            yield item
-        elif isinstance(item, _Field):
-            yield (_zone_text if item.letter in _ZONE_LETTERS else _field_text)(item, parts)
+            text += item
+        elif not isinstance(item, Field):
+            with suppress(Missing):
+                text += _formatted(item, parts)
+        elif item.read is None:
+            text += zone_text(item, parts)
+        elif (source := parts.days if item.is_date else parts.nanos) is None:
+            raise Missing(f"the pattern needs a {'date' if item.is_date else 'time of day'}")
         else:
-            with suppress(_Missing):
-                yield "".join(_formatted(item, parts))
+            text += item.text(item.read(source))
+    return text
 
 
-def _field_text(field: _Field, parts: Parts) -> str:
-    letter, width = field
-    is_date = letter in _OF_DAYS
-    if (source := parts.days if is_date else parts.nanos) is None:
-        raise _Missing(f"the pattern needs a {'date' if is_date else 'time of day'}")
-    number = (_OF_DAYS if is_date else _OF_NANOS)[letter](source)
-    if (names := field.names) is not None:
-        return names[number]
-    if letter == "S":
-        return f"{number:09}"[:width]
-    if letter == "f":
-        return f".{number:09}".rstrip("0") if number else ""
-    if letter in _YEARS and width == 2:
-        return f"{abs(number) % 100:02}"
-    sign = "-" if number < 0 else "+" if letter == "u" and 4 <= width < len(str(number)) else ""
-    return f"{sign}{abs(number):0{width}}"
-
-
-def _zone_text(field: _Field, parts: Parts) -> str:
-    (letter, width), zone, offset_s = field, parts.zone, parts.offset_s
+def zone_text(field: Field, parts: Parts) -> str:
+    letter, width, zone, offset_s = field.letter, field.width, parts.zone, parts.offset_s
     if letter in "VR" and isinstance(zone, str):
         return zone
     if offset_s is None or letter == "R":
-        raise _Missing("the pattern needs a time zone")
+        raise Missing("the pattern needs a time zone")
     if letter == "z" and isinstance(zone, str):
         local_ns = (parts.days or 0) * DAY_NS + (parts.nanos or 0)
         return abbreviation(local_ns - offset_s * SECOND_NS, zone)
@@ -388,30 +467,36 @@ def _zone_text(field: _Field, parts: Parts) -> str:
 class _Parser:
     def __init__(self, text: str, pattern: Pattern, first_year: int) -> None:
         self._text, self._first_year = text, first_year
-        self._is_legacy, self._is_built_in = pattern.is_legacy, pattern.is_built_in
+        self._is_legacy = pattern.is_legacy
         self.position = 0
         self.fields = Fields({})
 
-    def mismatch(self) -> _Missing:
-        return _Missing(f"{self._text[:80]!r} does not match the pattern at index {self.position}")
+    def mismatch(self) -> Missing:
+        return Missing(f"{self._text[:80]!r} does not match the pattern at index {self.position}")
 
-    def read(self, items: tuple[_Item, ...]) -> None:
-        for index, item in enumerate(items, 1):
-            if isinstance(item, str):
-                if not self._text.startswith(item, self.position):
+    def read(self, steps: list[_Step]) -> None:
+        for step in steps:
+            if isinstance(step, str):
+                if not self._text.startswith(step, self.position):
                     raise self.mismatch()
-                self.position += len(item)
-            elif isinstance(item, _Field):
-                self._field(item, _leading_digits(items[index:]))
+                self.position += len(step)
+            elif isinstance(step, _Number):
+                digits = self._take(step.digits)[0]
+                number = int(digits.replace(" ", ""))
+                if step.is_short_year and len(digits) == 2:
+                    number = self._first_year + (number - self._first_year) % 100
+                self.fields.numbers[step.letter] = number
+            elif isinstance(step, Field):
+                self._field(step)
             else:
-                self._optional(item)
+                self._optional(step)
 
-    def _optional(self, items: tuple[_Item, ...]) -> None:
+    def _optional(self, steps: list[_Step]) -> None:
         position, fields = self.position, self.fields
         self.fields = replace(fields, numbers=dict(fields.numbers))
         try:
-            self.read(items)
-        except _Missing:
+            self.read(steps)
+        except Missing:
             self.position, self.fields = position, fields
 
     def _take(self, form: re.Pattern[str]) -> re.Match[str]:
@@ -420,7 +505,7 @@ class _Parser:
         self.position = match.end()
         return match
 
-    def _field(self, field: _Field, reserved: int) -> None:
+    def _field(self, field: Field) -> None:
         letter, fields = field.letter, self.fields
         if letter in "XxZ" and not (letter == "Z" and self._is_legacy):
             offset = _fixed_zone_of(self._take(_OFFSET_TEXT)[0])
@@ -434,46 +519,18 @@ class _Parser:
         elif letter == "f":
             fields.numbers["n"] = int((self._take(_FRACTION_TEXT)[1] or "").ljust(9, "0"))
         elif letter == "S":
-            fields.numbers["n"] = int(self._digits(field.width, field.width).ljust(9, "0")[:9])
-        elif field.names is not None:
-            fields.numbers[letter] = self._name(field)
+            digits = self._take(_digits(field.width, field.width))[0]
+            fields.numbers["n"] = int(digits.ljust(9, "0")[:9])
         else:
-            fields.numbers[letter] = self._number(field, reserved)
+            fields.numbers[letter] = self._name(field)
 
-    def _digits(self, least: int, most: int, sign: str = "", reserved: int = 0) -> str:
-        return self._take(re.compile(f"{sign}[0-9]{{{least},{most}}}(?=[0-9]{{{reserved}}})"))[0]
-
-    def _name(self, field: _Field) -> int:
+    def _name(self, field: Field) -> int:
         for width in (4, 3) if self._is_legacy else (field.width,):
-            for number, name in (field._replace(width=width).names or {}).items():
+            for number, name in (_shared_field(field.letter, width).names or {}).items():
                 if self._text[self.position : self.position + len(name)].lower() == name.lower():
                     self.position += len(name)
                     return number
         raise self.mismatch()
-
-    def _number(self, field: _Field, reserved: int) -> int:
-        """In a built-in pattern, such as ``Hmm``, a number takes all but the reserved digits."""
-        letter, width = field
-        is_year, is_adjacent = letter in _YEARS, reserved and not self._is_built_in
-        is_fixed = is_adjacent or (not self._is_legacy and width == 2 and letter != "D")
-        least = 1 if self._is_legacy else width
-        most = width if is_fixed else max(width, 14 if letter == "N" else 10)
-        sign = "[+-]?" * is_year + " *" * self._is_legacy
-        digits = self._digits(least, most, sign, reserved * self._is_built_in)
-        number = int(digits.replace(" ", ""))
-        if is_year and len(digits) == 2 and (width == 2 or (width == 1 and self._is_legacy)):
-            return self._first_year + (number - self._first_year) % 100
-        return number
-
-
-def _leading_digits(items: tuple[_Item, ...]) -> int:
-    """Return the fewest digits of the numbers that ``items`` start with."""
-    total = 0
-    for item in items:
-        if not (isinstance(item, _Field) and item.is_number):
-            break
-        total += item.width
-    return total
 
 
 def _fixed_zone_of(text: str) -> Zone:
@@ -481,6 +538,7 @@ def _fixed_zone_of(text: str) -> Zone:
     return _ZONE_HOURS[text] * 3600 if text in _ZONE_HOURS else zone_of(text)
 
 
+@lru_cache(maxsize=1024)
 def zone_of(text: str) -> Zone:
     """Parse a time zone, also in Java's forms ``GMT+1`` and ``PST``."""
     if offset := _PREFIXED_OFFSET.fullmatch(text):
@@ -488,21 +546,21 @@ def zone_of(text: str) -> Zone:
     return zone_from_text(_REGIONS.get(text, text))
 
 
-def format_duration(duration: Duration, pattern: str) -> str:
+def format_duration(duration: Duration, pattern: Pattern) -> str:
     """Format as APOC does: each letter is a component, and hours and days have no upper limit."""
-    return "".join(_duration_texts(pattern_of(pattern, named=True).items, duration))
+    return "".join(_duration_texts(pattern.items, duration))
 
 
-def _duration_texts(items: tuple[_Item, ...], duration: Duration) -> Iterator[str]:
+def _duration_texts(items: tuple[Item, ...], duration: Duration) -> Iterator[str]:
     for item in items:
         if isinstance(item, str):
             yield item
-        elif not isinstance(item, _Field):
-            with suppress(_Missing):
+        elif not isinstance(item, Field):
+            with suppress(Missing):
                 yield "".join(_duration_texts(item, duration))
         elif item.letter in "Sf":
-            yield _field_text(item, Parts(nanos=duration.nanos))
-        elif item.letter in _OF_DURATION:
-            yield f"{component(duration, _OF_DURATION[item.letter]):0{item.width}}"
+            yield item.text(duration.nanos)
+        elif item.letter in DURATION_COMPONENTS:
+            yield f"{component(duration, DURATION_COMPONENTS[item.letter]):0{item.width}}"
         else:
-            raise _Missing(f"a duration has nothing for the pattern letter {item.letter!r}")
+            raise Missing(f"a duration has nothing for the pattern letter {item.letter!r}")

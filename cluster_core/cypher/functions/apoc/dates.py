@@ -20,9 +20,21 @@ from cluster_core.graph.model.temporal import (
     from_text,
     zoned,
 )
+from cluster_core.graph.model.temporal.days import civil
 from cluster_core.graph.model.temporal.types import offset_text, split
 
-__all__ = ["TABLE", "unit_ms"]
+__all__ = [
+    "DATE_LETTERS",
+    "DEFAULT_PATTERN",
+    "ISO_PATTERN",
+    "REWRITTEN_FORMATS",
+    "TABLE",
+    "TIME_LETTERS",
+    "component_named",
+    "duration_pattern",
+    "pattern_named",
+    "unit_ms",
+]
 
 _MILLISECOND_NS: Final = 10**6
 _UNITS_MS: Final = {
@@ -36,9 +48,12 @@ _FIELD_NAMES: Final = {
     **dict.fromkeys(("ms", "milli", "millis"), "millisecond"),
     **{name[0]: name for name in ("second", "minute", "hour", "day", "weekday")},
 }
-_DATE_LETTERS: Final = {"year": "y", "month": "M", "weekday": "e", "day": "d"}
-_TIME_LETTERS: Final = {"hour": "H", "minute": "m", "second": "s"}
-_DEFAULT_PATTERN: Final = "yyyy-MM-dd HH:mm:ss"
+DATE_LETTERS: Final = {"year": "y", "month": "M", "weekday": "e", "day": "d"}
+TIME_LETTERS: Final = {"hour": "H", "minute": "m", "second": "s"}
+DEFAULT_PATTERN: Final = "yyyy-MM-dd HH:mm:ss"
+ISO_PATTERN: Final = "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"
+REWRITTEN_FORMATS: Final = ("iso_instant", "rfc_1123_date_time")
+"""The named formats whose text is not just that of their pattern."""
 _DATE: Final = "uuuu-MM-dd"
 _TIME: Final = "HH:mm[:ssf]"
 _OFFSET: Final = "XXXXX"
@@ -83,7 +98,7 @@ def _named_formats() -> dict[str, str]:
 _NAMED: Final = _named_formats()
 
 
-def _pattern(name_or_pattern: str) -> Pattern:
+def pattern_named(name_or_pattern: str) -> Pattern:
     named = _NAMED.get(name_or_pattern[:50].lower())
     return pattern_of(name_or_pattern) if named is None else pattern_of(named, named=True)
 
@@ -95,16 +110,17 @@ def _text_of(parts: Parts, name_or_pattern: str) -> str:
         digits = f"{utc.nanos % 10**9:09}".removesuffix("000").removesuffix("000")
         fraction = "" if digits == "000" else f".{digits}"
         return pattern_of(f"{_DATE}'T'HH:mm:ss").format(parts_of(utc)) + f"{fraction}Z"
-    text = _pattern(name_or_pattern).format(parts)
+    text = pattern_named(name_or_pattern).format(parts)
     return text.replace("+0000", "GMT") if name == "rfc_1123_date_time" else text
 
 
 def _convert_format(text: str, current: str, wanted: str = "yyyy-MM-dd") -> str | None:
-    return _text_of(_pattern(current).parse(text).parts(), wanted) if text else None
+    return _text_of(pattern_named(current).parse(text).parts(), wanted) if text else None
 
 
 def unit_ms(unit: str | None) -> int:
-    if (size := _UNITS_MS.get((unit or "ms")[:20].lower())) is None:
+    name = unit or "ms"
+    if (size := _UNITS_MS.get(name) or _UNITS_MS.get(name[:20].lower())) is None:
         raise ValueError("the unit must be 'ms', 's', 'm', 'h' or 'd'")
     return size
 
@@ -124,14 +140,14 @@ def _at(time: int, unit: str | None, timezone: str | None) -> DateTime:
 def _format_time(
     time: int, unit: str | None = None, pattern: str | None = None, timezone: str | None = None
 ) -> str:
-    compiled = pattern_of(pattern or _DEFAULT_PATTERN, legacy=True)
+    compiled = pattern_of(pattern or DEFAULT_PATTERN, legacy=True)
     return compiled.format(parts_of(_at(time, unit, timezone)))
 
 
 def _parsed_ns(context: FunctionContext, text: str, pattern: str | None, zone: str | None) -> int:
     """A year of two digits lies in the 80 years before this one, or the 20 from it."""
-    first_year = int(component(_at(context.now_ms, "ms", None), "year")) - 80
-    fields = pattern_of(pattern or _DEFAULT_PATTERN, legacy=True).parse(text, first_year)
+    first_year = civil(context.now_ms // _UNITS_MS["d"])[0] - 80
+    fields = pattern_of(pattern or DEFAULT_PATTERN, legacy=True).parse(text, first_year)
     return fields.lenient_epoch_ns(zone_of(zone or "UTC"))
 
 
@@ -157,24 +173,29 @@ def _from_iso(text: str) -> int:
     return integer(int(component(from_text("datetime", text), "epochMillis")))
 
 
-def _field(time: int, unit: str = "d", timezone: str = "UTC") -> Datum:
+def component_named(unit: str) -> str:
     word = unit[:20].lower()
     name = _FIELD_NAMES.get(word) or word.removesuffix("s")
     if name not in ("millisecond", "second", "minute", "hour", "day", "weekday", "month", "year"):
         raise ValueError("the unit must be 'ms', 's', 'm', 'h', 'd', 'w', 'month' or 'year'")
+    return name
+
+
+def _field(time: int, unit: str = "d", timezone: str = "UTC") -> Datum:
+    name = component_named(unit)
     return component(_at(time, "ms", timezone), name)
 
 
 def _fields(text: str | None, pattern: str | None = None) -> dict[str, Datum]:
     if text is None:
         return {}
-    fields = pattern_of(pattern or _DEFAULT_PATTERN).parse(text)
+    fields = pattern_of(pattern or DEFAULT_PATTERN).parse(text)
     days, nanos, zone, _ = fields.parts()
     numbers = {**fields.numbers, "y": fields.numbers.get("y", fields.numbers.get("u"))}
     found: dict[str, Datum] = {}
     for value, letters in (
-        (None if days is None else Date(days), _DATE_LETTERS),
-        (None if nanos is None else LocalTime(nanos), _TIME_LETTERS),
+        (None if days is None else Date(days), DATE_LETTERS),
+        (None if nanos is None else LocalTime(nanos), TIME_LETTERS),
     ):
         for name, letter in letters.items():
             found[f"{name}s"] = numbers.get(letter) if value is None else component(value, name)
@@ -182,9 +203,12 @@ def _fields(text: str | None, pattern: str | None = None) -> dict[str, Datum]:
     return {name: value for name, value in found.items() if value is not None}
 
 
+def duration_pattern(name_or_pattern: str) -> Pattern:
+    return pattern_of(_NAMED.get(name_or_pattern[:50].lower(), name_or_pattern), named=True)
+
+
 def _format_duration(duration: Duration, name_or_pattern: str) -> str:
-    named = _NAMED.get(name_or_pattern[:50].lower())
-    return format_duration(duration, name_or_pattern if named is None else named)
+    return format_duration(duration, duration_pattern(name_or_pattern))
 
 
 def _format_temporal(value: Datum, name_or_pattern: str = "yyyy-MM-dd") -> str:
@@ -231,7 +255,7 @@ TABLE: Final = (
     ),
     _declared(
         "date.toISO8601(time INTEGER, unit STRING|NULL?) STRING",
-        lambda time, unit=None: _format_time(time, unit, "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"),
+        lambda time, unit=None: _format_time(time, unit, ISO_PATTERN),
         "Formats a timestamp in ISO 8601.",
     ),
     _declared(

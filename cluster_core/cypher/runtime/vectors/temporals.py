@@ -175,12 +175,15 @@ def _dense_ranks(arrays: list[Array]) -> Array:
     return ranks
 
 
-def temporals_of(vector: Vector) -> Temporals | None:
-    """Convert objects of one temporal type and zone. A constant becomes a single row."""
+def temporals_of(vector: Vector, *, keeps_zone: bool = True) -> Temporals | None:
+    """Convert objects of one temporal type and zone. A constant becomes a single row.
+
+    A caller that reads no zone name can do without ``keeps_zone``, and then the zones may differ.
+    """
     if type(vector) is Temporals:
         return vector
     if type(vector) is Repeated:
-        base = temporals_of(vector.base)
+        base = temporals_of(vector.base, keeps_zone=keeps_zone)
         return None if base is None else base.take(vector.indexes)
     items = vector.objects() if type(vector) in (Scalar, Objects) else []
     sample = next((item for item in items if item is not None), None)
@@ -191,7 +194,7 @@ def temporals_of(vector: Vector) -> Temporals | None:
     if NoneType in kinds:
         mask = np.fromiter(map(is_, items, repeat(None)), np.bool_, len(items))
         items = [item or sample for item in items]
-    zones = set(map(attrgetter("zone"), items)) if kind is DateTime else {""}
+    zones = set(map(attrgetter("zone"), items)) if kind is DateTime and keeps_zone else {""}
     if len(zones) > 1:
         return None
     fields = [np.fromiter(map(attrgetter(it), items), np.int64, len(items)) for it in FIELDS[kind]]

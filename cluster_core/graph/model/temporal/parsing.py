@@ -67,11 +67,14 @@ _DURATION: Final = rf"""
         (?: T (\d\d) :?(\d\d) (?: :?(\d\d(?:[.,]\d{{1,9}})?) )? )? )"""
 
 _USUAL_DATE: Final = r"\d{4}-\d\d-\d\d"
-_USUAL_TIME: Final = r"T(?:[01]\d|2[0-3]):\d\d(?::\d\d(?:\.(\d{1,9}))?)?"
+_USUAL_TIME: Final = r"(?:[01]\d|2[0-3]):\d\d(?::\d\d(?:\.(\d{1,9}))?)?"
+_USUAL_OFFSET: Final = r"(?:Z|[+-]\d\d:[0-5]\d)?"
 USUAL_FORMS: Final = {
     "date": _USUAL_DATE,
-    "localdatetime": rf"{_USUAL_DATE}(?:{_USUAL_TIME})?",
-    "datetime": rf"{_USUAL_DATE}(?:{_USUAL_TIME}(?:Z|[+-]\d\d:[0-5]\d)?)?",
+    "localtime": _USUAL_TIME,
+    "time": _USUAL_TIME + _USUAL_OFFSET,
+    "localdatetime": rf"{_USUAL_DATE}(?:T{_USUAL_TIME})?",
+    "datetime": rf"{_USUAL_DATE}(?:T{_USUAL_TIME}{_USUAL_OFFSET})?",
 }
 """By type, the extended form with a calendar date. Its group is the fraction of the second."""
 _EPOCH_ORDINAL: Final = datetime(1970, 1, 1, tzinfo=UTC).toordinal()
@@ -100,7 +103,7 @@ def _from_usual_text(name: str, text: str) -> Temporal | None:
     if name not in USUAL_FORMS or not (match := _matcher(USUAL_FORMS[name])(text)):
         return None
     try:
-        moment = datetime.fromisoformat(text)
+        moment = datetime.fromisoformat(text if "date" in name else f"1970-01-01T{text}")
     except ValueError:
         return None
     days = moment.toordinal() - _EPOCH_ORDINAL
@@ -110,8 +113,10 @@ def _from_usual_text(name: str, text: str) -> Temporal | None:
     nanos += int(match[1].ljust(9, "0")) if match[1] else 0
     if name == "localdatetime":
         return LocalDateTime(days, nanos)
-    offset = moment.utcoffset()
-    return DateTime(days, nanos, int(offset.total_seconds()) if offset else 0)
+    if name == "localtime":
+        return LocalTime(nanos)
+    offset_s = int(offset.total_seconds()) if (offset := moment.utcoffset()) else 0
+    return Time(nanos, offset_s) if name == "time" else DateTime(days, nanos, offset_s)
 
 
 def from_stored_text(name: str, text: str) -> Temporal:
@@ -134,9 +139,11 @@ def nanos_of(hour: int, minute: int, second: int, nanosecond: int) -> int:
 
 def amount_of(number: str | float) -> Amount:
     """Return the exact decimal value: 0.1 is one tenth."""
+    if isinstance(number, int):
+        return number
     from fractions import Fraction  # deferred: it would add 4 ms to every startup
 
-    return number if isinstance(number, int) else Fraction(str(number).replace(",", "."))
+    return Fraction(str(number).replace(",", "."))
 
 
 def duration_of(months: Amount, days: Amount, nanos: Amount) -> Duration:

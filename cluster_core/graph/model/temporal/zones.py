@@ -5,14 +5,23 @@ version agree. Invalid input raises ValueError.
 """
 
 import re
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import datetime, timedelta, tzinfo
 from functools import cache
 from typing import Final, TypeAlias
 
 from cluster_core.graph.model.temporal.days import CYCLE_DAYS, days_of
 from cluster_core.graph.model.temporal.types import DAY_NS, DAY_S, OFFSET_S_MAX, SECOND_NS, DateTime
 
-__all__ = ["Zone", "abbreviation", "placed", "zone_from_text", "zoned"]
+__all__ = [
+    "Zone",
+    "abbreviation",
+    "constant_offset_s",
+    "local_offset_s",
+    "offset_s_at",
+    "placed",
+    "zone_from_text",
+    "zoned",
+]
 
 Zone: TypeAlias = int | str
 """An offset in seconds ahead of UTC, or an IANA time zone name."""
@@ -43,10 +52,9 @@ def zone_from_text(text: str) -> Zone:
 
 def zoned(epoch_ns: int, zone: Zone) -> DateTime:
     """Convert an instant to its local date and time in ``zone``."""
-    if isinstance(zone, int):
-        return DateTime(*divmod(epoch_ns + zone * SECOND_NS, DAY_NS), zone)
-    offset_s = _offset_s(_like(epoch_ns).astimezone(_rules(zone)))
-    return DateTime(*divmod(epoch_ns + offset_s * SECOND_NS, DAY_NS), offset_s, zone)
+    offset_s = offset_s_at(epoch_ns // SECOND_NS, zone)
+    days, nanos = divmod(epoch_ns + offset_s * SECOND_NS, DAY_NS)
+    return DateTime(days, nanos, offset_s, zone if isinstance(zone, str) else "")
 
 
 def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = None) -> DateTime:
@@ -62,27 +70,54 @@ def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = N
         kept = zoned(local_ns - preferred_offset_s * SECOND_NS, zone)
         if kept.offset_s == preferred_offset_s:
             return kept
-    offset_s = _offset_s(_like(local_ns).replace(tzinfo=_rules(zone)))
-    return zoned(local_ns - offset_s * SECOND_NS, zone)
+    return zoned(local_ns - local_offset_s(local_ns // SECOND_NS, zone) * SECOND_NS, zone)
+
+
+def offset_s_at(epoch_s: int, zone: Zone) -> int:
+    """Return the offset of a zone at an instant."""
+    return zone if isinstance(zone, int) else _offset_s(_local(epoch_s, zone))
+
+
+def local_offset_s(local_s: int, zone: Zone) -> int:
+    """Return the offset for a local time. Within a transition, it is the earlier one."""
+    return zone if isinstance(zone, int) else _offset_s(_like(local_s, zone))
+
+
+def constant_offset_s(zone: Zone) -> int | None:
+    """Return the offset of a zone that has never changed it, such as ``UTC``."""
+    if isinstance(zone, int):
+        return zone
+    offset = _rules(zone).utcoffset(None)
+    return None if offset is None else int(offset.total_seconds())
 
 
 def abbreviation(epoch_ns: int, zone: str) -> str:
     """Return the short name of a zone at an instant, such as ``CEST``."""
-    return _like(epoch_ns).astimezone(_rules(zone)).tzname() or zone
+    return _local(epoch_ns // SECOND_NS, zone).tzname() or zone
 
 
-def _like(epoch_ns: int) -> datetime:
-    """Map an instant into the standard library's range, preserving the offset of every zone."""
-    seconds = max(epoch_ns // SECOND_NS, _FIRST_S)
-    if seconds > _LAST_S:
+def _like(seconds: int, zone: str) -> datetime:
+    """Map a local time into the standard library's range, preserving the offset of every zone."""
+    if seconds < _FIRST_S:
+        seconds = _FIRST_S
+    elif seconds > _LAST_S:
         seconds = _LAST_S + (seconds - _LAST_S) % (CYCLE_DAYS * DAY_S)
-    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)
+    return _epoch_in(zone) + timedelta(0, seconds)
+
+
+def _local(epoch_s: int, zone: str) -> datetime:
+    return _rules(zone).fromutc(_like(epoch_s, zone))
 
 
 def _offset_s(moment: datetime) -> int:
     offset = moment.utcoffset()
     assert offset is not None
     return int(offset.total_seconds())
+
+
+@cache
+def _epoch_in(zone: str) -> datetime:
+    return datetime(1970, 1, 1, tzinfo=_rules(zone))
 
 
 @cache

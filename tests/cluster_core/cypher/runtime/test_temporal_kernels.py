@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 
 from cluster_core.cypher.runtime.expressions.kernels import (
-    calendar,
     temporal_constructors,
     temporals,
 )
@@ -27,7 +26,14 @@ from cluster_core.graph.model.temporal import (
     zoned,
     zones,
 )
-from cluster_core.graph.model.temporal.days import CYCLE_DAYS, DAYS_MAX, civil, days_of
+from cluster_core.graph.model.temporal.days import (
+    CYCLE_DAYS,
+    DAYS_MAX,
+    civil,
+    days_of,
+    first_day,
+    week_date,
+)
 from cluster_core.graph.model.temporal.types import DAY_NS
 from cluster_core.graph.model.values import INT_MAX
 from tests.cluster_core.cypher.kernel_checks import integers, is_computed
@@ -76,11 +82,17 @@ def test_the_calendar_agrees_for_a_whole_cycle():
     expected = cycle.astype("datetime64[D]")
     months = expected.astype("datetime64[M]")
     for cycles in (-14_000, -5, 0, 14_000):
-        year, month, day = calendar.civil(shifted := cycle + cycles * CYCLE_DAYS)
+        year, month, day = civil(shifted := cycle + cycles * CYCLE_DAYS)
         assert ((year - 400 * cycles - 1970) * 12 + month - 1 == months.astype(np.int64)).all()
         assert (day - 1 == (expected - months).astype(np.int64)).all()
-        assert (calendar.days_of(year, month, day) == shifted).all()
+        assert (first_day(year, month) + day - 1 == shifted).all()
         assert (year[0], month[0], day[0]) == civil(cycles * CYCLE_DAYS)
+
+
+def test_weeks_agree_with_the_standard_library():
+    cycle = np.arange(0, CYCLE_DAYS, 5)
+    expected = [tuple(day.isocalendar()) for day in cycle.astype("datetime64[D]").tolist()]
+    assert list(zip(*(part.tolist() for part in week_date(cycle)), strict=True)) == expected
 
 
 @pytest.mark.parametrize("kind", MAKERS)
@@ -111,12 +123,12 @@ async def test_equal_instants_compare_by_offset_and_then_by_zone():
         assert await is_computed(TABLE, name, Objects(named), Objects(fixed))
 
 
-@pytest.mark.parametrize("name", [*DATED, "localtime"])
+@pytest.mark.parametrize("name", [*DATED, "localtime", "time"])
 async def test_conversions_and_truncations_agree(name):
     random, converted, truncated = Random(name), 0, 0
     for kind in MAKERS:
         converted += await is_computed(TABLE, name, vector_of(kind, random))
-        for unit in (*calendar.FIRST_DAYS, *components.UNIT_NS, "Month", "eon"):
+        for unit in (*components.FIRST_DAYS, "day", *components.UNIT_NS, "Month", "eon"):
             operands = Scalar(unit, ROWS), vector_of(kind, random)
             truncated += await is_computed(TABLE, f"{name}.truncate", *operands)
     assert converted >= 3
@@ -210,11 +222,13 @@ async def test_one_invalid_or_unusual_row_declines(name, entries):
 async def test_mixed_and_extreme_values_decline():
     dates = [Date(0)] * (ROWS - 1)
     mixed = [zoned(0, "Asia/Tokyo"), *[zoned(0, 0)] * (ROWS - 1)]
-    for values in ([*dates, 1], [*dates, LocalTime(0)], [*dates, Date(DAYS_MAX)], mixed):
+    for values in ([*dates, 1], [*dates, LocalTime(0)], [*dates, Date(DAYS_MAX)]):
         assert not await is_computed(TABLE, ".", Objects(values), Scalar("year", ROWS))
+    assert not await is_computed(TABLE, "=", Objects(mixed), Objects(mixed[::-1]))
+    assert await is_computed(TABLE, ".", Objects(mixed), Scalar("hour", ROWS))
 
 
-@pytest.mark.parametrize("name", DATED)
+@pytest.mark.parametrize("name", [*DATED, "localtime", "time"])
 async def test_text_in_the_extended_form_is_parsed(name, monkeypatch):
     monkeypatch.setattr(arrow, "ROWS_MIN", 1)
     times = ["T23:59", "T01:02:03", "T01:02:03.5", "T01:02:03.000000789"]
@@ -222,9 +236,11 @@ async def test_text_in_the_extended_form_is_parsed(name, monkeypatch):
         "date": [],
         "localdatetime": times,
         "datetime": list(map("".join, product(times, ["", "Z", "+18:00", "-00:30"]))),
-    }[name]
+    }[name if "date" in name else name.replace("time", "datetime")]
     dates = ["2024-02-29", "0000-01-01", "9999-12-31"]
     texts = [None, *map("".join, product(dates, ["", *endings]))] * 8
+    if "date" not in name:
+        texts = [text and text[11:] for text in texts if text not in dates]
     assert await is_computed(TABLE, name, Objects(texts))
     parsed = [repr(parsing.from_text(name, text)) for text in texts if text]
     monkeypatch.setattr(parsing, "_from_usual_text", lambda *_: None)
@@ -233,6 +249,8 @@ async def test_text_in_the_extended_form_is_parsed(name, monkeypatch):
         "2023-02-29",
         "2024-00-01",
         "2024-01-01T24:00",
+        "24:00",
+        "10:00+18:01",
         "2024-01-01T10:00+18:01",
         "",
         "٢",

@@ -27,6 +27,8 @@ from typing import Any, Final, TypeAlias
 
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels import (
+    apoc_dates,
+    date_patterns,
     elements,
     lists,
     mathematics,
@@ -54,6 +56,8 @@ _TABLES: Final = (
     elements.TABLE,
     temporals.TABLE,
     temporal_constructors.TABLE,
+    date_patterns.TABLE,
+    apoc_dates.TABLE,
     texts.TABLE,
     patterns.TABLE,
 )

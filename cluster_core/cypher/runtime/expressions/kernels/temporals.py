@@ -15,14 +15,14 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array
-from cluster_core.cypher.runtime.expressions.kernels import calendar
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table, either
 from cluster_core.cypher.runtime.vectors import Numbers, Scalar, Temporals, Vector, temporals_of
-from cluster_core.cypher.temporal.components import UNIT_NS
+from cluster_core.cypher.temporal.components import OF_DATE, OF_TIME, UNIT_NS, Reader
 from cluster_core.graph.model.temporal import Duration
+from cluster_core.graph.model.temporal.days import civil, first_day
 from cluster_core.graph.model.temporal.types import DAY_NS, DAY_S, SECOND_NS
 
-__all__ = ["ROWS_MIN", "TABLE", "for_long_batches"]
+__all__ = ["ROWS_MIN", "TABLE", "component_of", "for_long_batches", "whole"]
 
 ROWS_MIN: Final = 24
 """For fewer rows, closures take less time than the dozens of numpy calls in a kernel."""
@@ -38,10 +38,10 @@ def for_long_batches(kernels: Table) -> Table:
     return {name: partial(guarded, kernel) for name, kernel in kernels.items()}
 
 
-def _whole(amount: Array, unit: int) -> Array:
+def whole(amount: Array, unit: int) -> Array:
     """Divide, truncating toward zero."""
-    whole: Array = np.sign(amount) * (np.abs(amount) // unit)
-    return whole
+    quotient: Array = np.sign(amount) * (np.abs(amount) // unit)
+    return quotient
 
 
 def _pair(left: Vector, right: Vector) -> tuple[Temporals, Temporals] | None:
@@ -53,10 +53,6 @@ def _pair(left: Vector, right: Vector) -> tuple[Temporals, Temporals] | None:
 # Components.
 
 
-def _of_day(unit_ns: int, within_ns: int) -> _Reader:
-    return lambda fields: fields["nanos"] % within_ns // unit_ns
-
-
 def _since_epoch(unit_ns: int) -> _Reader:
     def read(fields: _Fields) -> Array:
         midnight_s = fields["days"] * DAY_S - fields["offset_s"]
@@ -66,23 +62,17 @@ def _since_epoch(unit_ns: int) -> _Reader:
     return read
 
 
-def _of_date(read: Callable[[Array], Array]) -> _Reader:
-    return lambda fields: read(fields["days"])
+def _of_field(field: str, read: Reader) -> tuple[set[str], _Reader]:
+    return {field}, lambda fields: read(fields[field])
 
 
 def _amount(field: str, unit: int, within: int | None = None) -> _Reader:
-    return lambda it: _whole(it[field] if within is None else np.fmod(it[field], within), unit)
+    return lambda it: whole(it[field] if within is None else np.fmod(it[field], within), unit)
 
 
 _OF_INSTANT: Final[dict[str, tuple[set[str], _Reader]]] = {
-    **{name: ({"days"}, _of_date(read)) for name, read in calendar.COMPONENTS.items()},
-    "hour": ({"nanos"}, _of_day(UNIT_NS["hour"], DAY_NS)),
-    "minute": ({"nanos"}, _of_day(UNIT_NS["minute"], UNIT_NS["hour"])),
-    "second": ({"nanos"}, _of_day(SECOND_NS, UNIT_NS["minute"])),
-    **{
-        name: ({"nanos"}, _of_day(UNIT_NS[name], SECOND_NS))
-        for name in ("millisecond", "microsecond", "nanosecond")
-    },
+    **{name: _of_field("days", read) for name, read in OF_DATE.items()},
+    **{name: _of_field("nanos", read) for name, read in OF_TIME.items()},
     "offsetminutes": ({"offset_s"}, _amount("offset_s", 60)),
     "offsetseconds": ({"offset_s"}, _amount("offset_s", 1)),
     "epochseconds": ({"days", "offset_s"}, _since_epoch(SECOND_NS)),
@@ -106,18 +96,25 @@ _OF_DURATION: Final[dict[str, _Reader]] = {
     "daysofweek": _amount("days", 1, 7),
     "minutesofhour": _amount("seconds", 60, 3600),
     "secondsofminute": _amount("seconds", 1, 60),
+    **{
+        f"{unit}sofsecond": _amount("nanos", UNIT_NS[unit])
+        for unit in ("millisecond", "microsecond", "nanosecond")
+    },
 }
 
 
 def _component(vector: Vector, key: Vector) -> Vector | None:
     if type(key) is not Scalar or type(key.value) is not str:
         return None
-    if (values := temporals_of(vector)) is None:
-        return None
+    values = temporals_of(vector, keeps_zone=False)
+    return None if values is None else component_of(values, key.value)
+
+
+def component_of(values: Temporals, name: str) -> Numbers | None:
     if values.kind is Duration:
-        read = _OF_DURATION.get(key.value.lower())
+        read = _OF_DURATION.get(name.lower())
     else:
-        needed, read = _OF_INSTANT.get(key.value.lower(), (set(), None))
+        needed, read = _OF_INSTANT.get(name.lower(), (set(), None))
         read = read if needed <= values.fields.keys() else None
     return None if read is None else Numbers(read(values.fields), values.mask)
 
@@ -138,6 +135,17 @@ def _compare(holds: Callable[[Any, Any], Any], left: Vector, right: Vector) -> V
 
 
 # Arithmetic.
+
+
+def _add_months(days: Array, months: Array) -> Array:
+    """Add months, clamping the day to the length of the resulting month."""
+    if not months.any():
+        return days
+    year, month, day = civil(days)
+    moved: Array = np.minimum(
+        first_day(year, month + months) + day, first_day(year, month + months + 1)
+    )
+    return moved - 1
 
 
 def _duration(months: Any, days: Any, seconds: Any, nanos: Any, mask: Any) -> Temporals | None:
@@ -179,7 +187,7 @@ def _shifted(values: Temporals, by: Temporals) -> Vector | None:
     else:
         carried = (days < 0) & (nanos > 0)  # a date moves by whole days only
     if "days" in fields:
-        moved = calendar.add_months(fields["days"], by.fields["months"])
+        moved = _add_months(fields["days"], by.fields["months"])
         fields["days"] = moved + by.fields["days"] + days + carried
     return Temporals.of(values.kind, list(fields.values()), mask)
 
@@ -201,20 +209,20 @@ def _between(unit: str | None, first: Vector, second: Vector) -> Vector | None:
     days = _whole_days(last - start["days"], nanos)
     if unit == "days":
         return _duration(0, days, 0, 0, mask)
-    before, after = calendar.civil(start["days"]), calendar.civil(start["days"] + days)
+    before, after = civil(start["days"]), civil(start["days"] + days)
     months = (after[0] - before[0]) * 12 + after[1] - before[1]
-    months = _whole(months * 32 + after[2] - before[2], 32)
+    months = whole(months * 32 + after[2] - before[2], 32)
     if unit == "months":
         return _duration(months, 0, 0, 0, mask)
-    rest = last - calendar.add_months(start["days"], months)
+    rest = last - _add_months(start["days"], months)
     days = _whole_days(rest, nanos)
     return _duration(months, days, (rest - days) * DAY_S, nanos, mask)
 
 
 def _whole_days(days: Array, nanos: Any) -> Array:
     """Truncate a time toward zero, where ``nanos`` is less than a day in either direction."""
-    whole: Array = days - ((days > 0) & (nanos < 0)) + ((days < 0) & (nanos > 0))
-    return whole
+    truncated: Array = days - ((days > 0) & (nanos < 0)) + ((days < 0) & (nanos > 0))
+    return truncated
 
 
 TABLE: Final = for_long_batches(
