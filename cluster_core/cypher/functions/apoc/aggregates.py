@@ -52,10 +52,14 @@ class _Nth(Selection):
         self._offset, self._seen = offset, 0
 
     def add(self, value: Datum, /, *others: Datum) -> None:
-        if (_position(others[0]) if others else self._offset) in (self._seen, -1):
+        self.add_all([value], *others)
+
+    def add_all(self, values: list[Datum], /, *others: Datum) -> None:
+        offset = _position(others[0]) if others else self._offset
+        if offset == -1 or 0 <= offset - self._seen < len(values):
             self.clear()
-            self.append(value)
-        self._seen += 1
+            self.append(values[-1 if offset == -1 else offset - self._seen])
+        self._seen += len(values)
 
     def result(self) -> Datum:
         return self.items[0] if self.items else None
@@ -65,10 +69,15 @@ class _Slice(Selection):
     _seen = 0
 
     def add(self, value: Datum, begin: Datum = 0, length: Datum = -1, /, *_: Datum) -> None:
-        offset, length = self._seen - _position(begin), _position(length)
-        if offset >= 0 and (length == -1 or offset < length):
+        self.add_all([value], begin, length)
+
+    def add_all(
+        self, values: list[Datum], begin: Datum = 0, length: Datum = -1, /, *_: Datum
+    ) -> None:
+        first, length = _position(begin) - self._seen, _position(length)
+        for value in values[max(first, 0) : None if length == -1 else max(first + length, 0)]:
             self.append(value)
-        self._seen += 1
+        self._seen += len(values)
 
     def result(self) -> Datum:
         return bounded(self.items)
@@ -104,15 +113,22 @@ class _Graph(Selection):
         self._known: set[Element] = set()
 
     def add(self, value: Datum, /, *_: Datum) -> None:
-        if isinstance(value, Path):
-            self.add_all([*value.nodes, *value.relationships])
+        if isinstance(value, Element):
+            self._include(value)
+        elif isinstance(value, Path):
+            for element in (*value.nodes, *value.relationships):
+                self._include(element)
         elif isinstance(value, list | dict):
             self.add_all([*value.values()] if isinstance(value, dict) else value)
-        elif isinstance(value, Element) and value not in self._known:
-            self._known.add(value)
-            self.append(value)
-            if isinstance(value, Relationship):
-                self.add_all([value.source, value.target])
+
+    def _include(self, element: Element) -> None:
+        count = len(self._known)
+        self._known.add(element)
+        if len(self._known) > count:
+            self.append(element)
+            if type(element) is Relationship:
+                self._include(element.source)
+                self._include(element.target)
 
     def result(self) -> Datum:
         return {

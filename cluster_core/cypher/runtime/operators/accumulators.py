@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from functools import partial
 from itertools import pairwise
+from types import NoneType
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -40,6 +41,7 @@ from cluster_core.cypher.runtime.vectors import (
     Lists,
     Numbers,
     Objects,
+    Paths,
     Repeated,
     Scalar,
     Texts,
@@ -62,6 +64,8 @@ RUN_ROWS_MIN: Final = 64
 _ACCUMULATOR_BYTES: Final = 200
 _MEMBER_BYTES: Final = 100
 _SAMPLE_ROWS: Final = 512
+_SMALL_BYTES: Final = 512
+"""A pass over such a value takes less time than measuring it would."""
 
 
 class State(ABC):
@@ -109,6 +113,15 @@ def _add_at(totals: Array, groups: Array, count: int, values: Array | int) -> No
         totals[:count] += np.bincount(groups, values, count)
     else:
         np.add.at(totals, groups, values)
+
+
+def _is_uniform(vector: Vector) -> bool:
+    """Return True if the values other than null are small, and have one type without nesting."""
+    if type(vector) is not Objects:
+        return isinstance(vector, Numbers | Coded | Texts)
+    if set(map(type, vector.items)) - {NoneType} != {str}:
+        return False
+    return sum(map(len, filter(None, vector.items))) <= _SMALL_BYTES * len(vector)
 
 
 class Counts(State):
@@ -177,11 +190,11 @@ class _Accumulators(State):
 
     async def add(self, groups: Array, count: int, arguments: list[Vector]) -> None:
         first, *others = arguments
-        is_simple = isinstance(first, Numbers | Coded | Texts) and all(
-            type(it) is Scalar for it in others
-        )
+        has_runs = len(groups) >= RUN_ROWS_MIN and all(type(it) is Scalar for it in others)
+        # A retained run is weighed as one value, whose limit computed strings may not fit.
+        is_held = self._function.holds_values and type(first) is Objects
         try:
-            if is_simple and len(groups) >= RUN_ROWS_MIN:
+            if has_runs and not is_held and _is_uniform(first):
                 await self._add_runs(
                     groups, first, [it.value for it in others if type(it) is Scalar]
                 )
@@ -208,8 +221,11 @@ class _Accumulators(State):
             for group, (start, end) in zip(
                 owners[starts].tolist(), pairwise([*starts, len(some)]), strict=True
             ):
-                self._of(group, values[start]).add_all(values[start:end], *others)
+                self._add_run(group, values[start:end], others)
             await self._run.spend(20 + len(some) // 4 + 4 * len(starts))
+
+    def _add_run(self, group: int, values: list[Datum], others: list[Datum]) -> None:
+        self._of(group, values[0]).add_all(values, *others)
 
     async def _add_each(self, groups: Array, arguments: list[Vector]) -> None:
         run, function = self._run, self._function
@@ -248,23 +264,38 @@ class _Accumulators(State):
 class _Selections(_Accumulators):
     """One ``Selection`` per group. Only the values that it retains count as memory."""
 
+    def _add_run(self, group: int, values: list[Datum], others: list[Datum]) -> None:
+        run, selection = self._run, self._of(group, values[0])
+        selection.measure, before = run.held, selection.size_bytes
+        selection.add_all(values, *others)
+        self._keep(selection.size_bytes - before)
+        run.work += len(values)
+
     async def _add_runs(self, groups: Array, vector: Vector, others: list[Datum]) -> None:
-        await self._select(groups, ((value, *others) for value in vector.values()))
+        if BULKY.isdisjoint(map(type, others)):
+            await super()._add_runs(groups, vector, others)
+        else:
+            await self._add_each(groups, [vector, *(Scalar(it, len(groups)) for it in others)])
 
     async def _add_each(self, groups: Array, arguments: list[Vector]) -> None:
-        await self._select(groups, zip(*(vector.values() for vector in arguments), strict=True))
-
-    async def _select(self, groups: Array, rows: Iterator[tuple[Datum, ...]]) -> None:
-        run = self._run
+        run, held = self._run, self._run.held
+        large = [
+            place
+            for place, it in enumerate(arguments)
+            if not (_is_uniform(it) or (type(it) is Paths and it.weight_max() <= _SMALL_BYTES))
+        ]
+        rows = zip(*(vector.values() for vector in arguments), strict=True)
         for group, values in zip(groups.tolist(), rows, strict=True):
-            await run.spend(2)
+            run.work += 2
+            if run.work > PAUSE_AFTER:
+                await run.pause()
             if values[0] is None:
                 continue
-            for value in values:
-                if type(value) in BULKY:
-                    run.examine(value)
+            for place in large:
+                if type(values[place]) in BULKY:
+                    run.examine(values[place])
             selection = self._of(group, values[0])
-            selection.measure, before = run.held, selection.size_bytes
+            selection.measure, before = held, selection.size_bytes
             selection.add(*values)
             if selection.size_bytes != before:
                 self._keep(selection.size_bytes - before)
