@@ -1,7 +1,6 @@
 """The functions of Neo4j's Graph Data Science library that only compute."""
 
 import math
-from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from operator import mul
@@ -19,6 +18,8 @@ __all__ = ["TABLE", "VERSION"]
 VERSION: Final = "2.13.0"
 """The release of GDS whose names, options and columns the ``gds.*`` procedures follow."""
 
+_NUMBERS: Final = frozenset((int, float))
+
 _Vector = list[float]
 
 
@@ -32,30 +33,48 @@ def _pearson(one: _Vector, other: _Vector) -> float:
     return _cosine([item - means[0] for item in one], [item - means[1] for item in other])
 
 
-def _of_vectors(measure: Callable[[_Vector, _Vector], float], *lists: list[Datum]) -> float:
+def _vector_of(items: list[Datum]) -> _Vector:
     """As in GDS, a null item is 0."""
-    one, other = (
-        [float(item or 0) for item in items_of(items, int, float, NoneType)] for items in lists
-    )
+    if not _NUMBERS.issuperset(map(type, items)):
+        items = [item or 0 for item in items_of(items, int, float, NoneType)]
+    return list(map(float, items))
+
+
+def _of_vectors(measure: Callable[[_Vector, _Vector], float], *lists: list[Datum]) -> float:
+    one, other = map(_vector_of, lists)
     if not one or len(one) != len(other):
         raise argument_error("the vectors must have the same length, and cannot be empty")
     return measure(one, other)
 
 
-def _of_sets(whole: Callable[[int, int, int], int], *lists: list[Datum]) -> float:
-    one, other = (
-        Counter(items_of([item for item in items if item is not None], int, float))
-        for items in lists
-    )
-    common = (one & other).total()
-    return common / max(whole(one.total(), other.total(), common), 1)
+def _members_of(items: list[Datum]) -> list[Datum]:
+    if _NUMBERS.issuperset(map(type, items)):
+        return items
+    return items_of([item for item in items if item is not None], int, float)
+
+
+def _common(one: list[Datum], other: list[Datum]) -> int:
+    """Return the size of the intersection of two multisets."""
+    unmatched, common = dict.fromkeys(one, 0), 0
+    for item in one:
+        unmatched[item] += 1
+    for item in other:
+        if unmatched.get(item):
+            unmatched[item] -= 1
+            common += 1
+    return common
 
 
 def _jaccard(*lists: list[Datum]) -> float:
     """Two empty sets are equal."""
-    if all(item is None for items in lists for item in items):
-        return 1.0
-    return _of_sets(lambda first, second, common: first + second - common, *lists)
+    one, other = map(_members_of, lists)
+    common = _common(one, other)
+    return common / (len(one) + len(other) - common) if one or other else 1.0
+
+
+def _overlap(*lists: list[Datum]) -> float:
+    one, other = map(_members_of, lists)
+    return _common(one, other) / min(len(one), len(other)) if one and other else 0.0
 
 
 def _similarity(name: str, description: str, body: Callable[..., float]) -> Function:
@@ -109,7 +128,5 @@ TABLE: Final = (
         partial(_of_vectors, lambda *ends: 1 / (1 + math.dist(*ends))),
     ),
     _similarity("jaccard", "Jaccard similarity", _jaccard),
-    _similarity(
-        "overlap", "overlap coefficient", partial(_of_sets, lambda one, other, _: min(one, other))
-    ),
+    _similarity("overlap", "overlap coefficient", _overlap),
 )
