@@ -32,14 +32,15 @@ class Similarity(ABC):
         """Convert a value to the form that :meth:`scores` takes. Return None if it is invalid."""
         if type(value) is not list or not value or not _NUMBERS.issuperset(map(type, value)):
             return None
-        return self._prepared(np.frombuffer(struct.pack(f"{len(value)}d", *value)))
+        return self.prepared(np.frombuffer(struct.pack(f"{len(value)}d", *value)))
 
     @abstractmethod
-    def _prepared(self, numbers: Array) -> Array | None: ...
+    def prepared(self, numbers: Array) -> Array | None:
+        """Like :meth:`vector_of`, for doubles. Of a matrix, each row is converted."""
 
     @abstractmethod
     def scores(self, matrix: Array, vector: Array) -> Array:
-        """Score each row of ``matrix`` against ``vector``."""
+        """Score each row of ``matrix`` against ``vector``, or against the same row of a matrix."""
 
 
 class _Cosine(Similarity):
@@ -48,16 +49,20 @@ class _Cosine(Similarity):
     name = "cosine"
     requirement = "a list of numbers with a finite, non-zero norm"
 
-    def _prepared(self, numbers: Array) -> Array | None:
+    def prepared(self, numbers: Array) -> Array | None:
         with np.errstate(all="ignore"):
-            norm = math.sqrt(numbers.dot(numbers))
-        return (numbers / norm).astype(np.float32) if 0 < norm < math.inf else None
+            norms = np.sqrt(np.vecdot(numbers, numbers))
+        if not all(0 < norm < math.inf for norm in norms.flat):
+            return None
+        units: Array = (numbers.T / norms).T.astype(np.float32, order="C")
+        return units
 
     def scores(self, matrix: Array, vector: Array) -> Array:
         cosines = np.vecdot(matrix, vector)
         if len(close := (cosines > _NEARLY_PARALLEL).nonzero()[0]):
             # The product of a unit vector with itself may be rounded to either side of 1.
-            cosines[close] = 1 - _squared_distances(matrix[close], vector) / 2
+            others = vector if vector.ndim == 1 else vector[close]
+            cosines[close] = 1 - _squared_distances(matrix[close], others) / 2
         scores: Array = np.maximum((1 + cosines) / 2, 0)
         return scores
 
@@ -68,7 +73,7 @@ class _Euclidean(Similarity):
     name = "euclidean"
     requirement = "a non-empty list of numbers that are finite in single precision"
 
-    def _prepared(self, numbers: Array) -> Array | None:
+    def prepared(self, numbers: Array) -> Array | None:
         return numbers.astype(np.float32) if np.abs(numbers).max() <= _FLOAT32_MAX else None
 
     def scores(self, matrix: Array, vector: Array) -> Array:

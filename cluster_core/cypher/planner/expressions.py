@@ -249,7 +249,7 @@ def _kernels_of(expression: Expression) -> kernels.Kernels:
 
 
 def _has_kernel(expression: Expression) -> bool:
-    if isinstance(expression, expressions.Call) and expression.name in ("coalesce", *BY_FUNCTION):
+    if isinstance(expression, expressions.Call) and expression.name == "coalesce":
         return True
     if isinstance(expression, expressions.MapProjection):
         return not expression.everything

@@ -35,6 +35,7 @@ from cluster_core.cypher.runtime.expressions.kernels import (
     numbers,
     patterns,
     predicates,
+    similarities,
     strings,
     temporal_constructors,
     temporals,
@@ -50,6 +51,7 @@ Kernels: TypeAlias = Sequence[tuple[Any, bool]]
 _TABLES: Final = (
     numbers.TABLE,
     mathematics.TABLE,
+    similarities.TABLE,
     predicates.TABLE,
     strings.TABLE,
     lists.TABLE,
