@@ -6,7 +6,7 @@ from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.values import Datum, Element, Kind
+from cluster_core.cypher.values import Datum, Kind
 from cluster_core.graph.model.spatial import Point, distance, is_within_box
 
 __all__ = ["TABLE"]
@@ -25,7 +25,7 @@ class _OfPoints(Function):
 
 
 def _point(source: Datum) -> Point | None:
-    entries = source.current_properties() if isinstance(source, Element) else source
+    entries = source if type(source) is dict else source.current_properties()
     if None in entries.values():
         return None
     try:

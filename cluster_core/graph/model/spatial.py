@@ -8,7 +8,15 @@ import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
-__all__ = ["SYSTEMS", "Point", "ReferenceSystem", "distance", "is_within_box", "system_named"]
+__all__ = [
+    "SYSTEMS",
+    "Point",
+    "ReferenceSystem",
+    "arguments_of",
+    "distance",
+    "is_within_box",
+    "system_named",
+]
 
 EARTH_RADIUS_M: Final = 6_378_140.0
 """The radius of the sphere on which geographic distances are measured, as in Neo4j."""
@@ -37,6 +45,15 @@ SYSTEMS: Final = {
 }
 _BY_NAME: Final = {it.name: it for it in SYSTEMS.values()} | {"wgs-84-2d": SYSTEMS[4326]}
 _BY_SHAPE: Final = {(it.is_geographic, it.dimensions): it for it in SYSTEMS.values()}
+_PLACES: Final = {
+    srid: {
+        axis: place
+        for axes in (_AXES, _GEOGRAPHIC_AXES if system.is_geographic else ())
+        for place, axis in enumerate(axes[: system.dimensions])
+    }
+    for srid, system in SYSTEMS.items()
+}
+"""For each system, the index of each coordinate by its names."""
 
 
 def system_named(name: object) -> ReferenceSystem:
@@ -74,33 +91,15 @@ class Point:
         if system.is_geographic:
             if abs(numbers[1]) > 90:
                 raise ValueError(f"latitude must be from -90 to 90, not {numbers[1]}")
-            numbers[0] = _wrapped(numbers[0])
+            if abs(numbers[0]) > 180:
+                numbers[0] = _wrapped(numbers[0])
         self.srid: Final = srid
         self.coordinates: Final = tuple(numbers)
 
     @classmethod
     def from_map(cls, entries: Mapping[str, Any]) -> Point:
-        """Build a point from the argument of Cypher's ``point()``.
-
-        Keys are case-insensitive, and unknown ones are ignored. Without ``crs`` or ``srid``, the
-        keys of the coordinates determine the system.
-        """
-        fields = {key.lower(): value for key, value in entries.items()}
-        system = _stated_system(fields)
-        is_geographic = system.is_geographic if system else not fields.keys() >= {"x", "y"}
-        if is_geographic and system is None and not fields.keys() >= {"longitude", "latitude"}:
-            raise ValueError("a point needs x and y, or longitude and latitude")
-        coordinates: list[Any] = [
-            fields.get(alias if is_geographic and alias in fields else axis)
-            for axis, alias in zip(_AXES, _GEOGRAPHIC_AXES, strict=True)
-        ]
-        if coordinates[2] is None:
-            del coordinates[2]
-        system = system or _BY_SHAPE[is_geographic, len(coordinates)]
-        if None in coordinates:
-            needed = "longitude and latitude" if is_geographic else "x and y"
-            raise ValueError(f"a {system.name} point needs {needed}")
-        return cls(system.srid, *coordinates)
+        """Build a point from the argument of Cypher's ``point()``."""
+        return cls(*arguments_of(entries))
 
     @property
     def system(self) -> ReferenceSystem:
@@ -116,13 +115,11 @@ class Point:
 
     def component(self, name: str) -> float | str:
         """Return a component such as ``latitude``. Names are case-insensitive."""
-        key, system = name.lower(), self.system
-        if key in ("crs", "srid"):
-            return system.name if key == "crs" else self.srid
-        axes = _GEOGRAPHIC_AXES if system.is_geographic and key not in _AXES else _AXES
-        if key not in axes[: system.dimensions]:
-            raise ValueError(f"a {system.name} point has no component {name!r:.40}")
-        return self.coordinates[axes.index(key)]
+        if (place := _PLACES[self.srid].get(key := name.lower())) is not None:
+            return self.coordinates[place]
+        if key not in ("crs", "srid"):
+            raise ValueError(f"a {self.system.name} point has no component {name!r:.40}")
+        return self.system.name if key == "crs" else self.srid
 
     def text(self, number_text: Callable[[float], str] = repr) -> str:
         """Format the point as the Cypher expression that builds it."""
@@ -137,6 +134,28 @@ class Point:
 
     def __repr__(self) -> str:
         return self.text()
+
+
+def arguments_of(entries: Mapping[str, Any]) -> tuple[Any, ...]:
+    """Return the SRID and the coordinates, which are not checked, of the argument of ``point()``.
+
+    Keys are case-insensitive, and unknown ones are ignored. Without ``crs`` or ``srid``, the
+    keys of the coordinates determine the system.
+    """
+    fields = {key.lower(): value for key, value in entries.items()}
+    system = _stated_system(fields) if "crs" in fields or "srid" in fields else None
+    is_geographic = system.is_geographic if system else "x" not in fields or "y" not in fields
+    x, y, z = fields.get("x"), fields.get("y"), fields.get("z")
+    if is_geographic:
+        if system is None and ("longitude" not in fields or "latitude" not in fields):
+            raise ValueError("a point needs x and y, or longitude and latitude")
+        x, y, z = fields.get("longitude", x), fields.get("latitude", y), fields.get("height", z)
+    coordinates: tuple[Any, ...] = (x, y) if z is None else (x, y, z)
+    system = system or _BY_SHAPE[is_geographic, len(coordinates)]
+    if x is None or y is None:
+        needed = "longitude and latitude" if is_geographic else "x and y"
+        raise ValueError(f"a {system.name} point needs {needed}")
+    return system.srid, *coordinates
 
 
 def _stated_system(fields: Mapping[str, Any]) -> ReferenceSystem | None:
@@ -168,8 +187,8 @@ def distance(one: Point, other: Point) -> float | None:
     """
     if one.srid != other.srid:
         return None
-    x1, y1, z1, *_ = *one.coordinates, 0.0
-    x2, y2, z2, *_ = *other.coordinates, 0.0
+    x1, y1, z1 = (*one.coordinates, 0.0)[:3]
+    x2, y2, z2 = (*other.coordinates, 0.0)[:3]
     dz = z2 - z1
     if not one.system.is_geographic:
         dx, dy = x2 - x1, y2 - y1
@@ -188,9 +207,8 @@ def is_within_box(point: Point, lower_left: Point, upper_right: Point) -> bool |
     """
     if not point.srid == lower_left.srid == upper_right.srid:
         return None
-    (west, x, east), *others = zip(
-        lower_left.coordinates, point.coordinates, upper_right.coordinates, strict=True
-    )
+    lows, own, highs = lower_left.coordinates, point.coordinates, upper_right.coordinates
+    west, x, east = lows[0], own[0], highs[0]
     crosses = west > east and point.system.is_geographic
     is_between = (x >= west or x <= east) if crosses else west <= x <= east
-    return is_between and all(low <= value <= high for low, value, high in others)
+    return is_between and lows[1] <= own[1] <= highs[1] and lows[2:] <= own[2:] <= highs[2:]

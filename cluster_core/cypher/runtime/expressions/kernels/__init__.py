@@ -34,6 +34,7 @@ from cluster_core.cypher.runtime.expressions.kernels import (
     mathematics,
     numbers,
     patterns,
+    points,
     predicates,
     similarities,
     strings,
@@ -60,6 +61,7 @@ _TABLES: Final = (
     temporal_constructors.TABLE,
     date_patterns.TABLE,
     apoc_dates.TABLE,
+    points.TABLE,
     texts.TABLE,
     patterns.TABLE,
 )
