@@ -75,6 +75,16 @@ async def test_options_select_what_a_fingerprint_covers(server, arguments, cover
     assert await value_of(server, statement_of(equality)) is True
 
 
+async def test_positions_count_across_batches(server):
+    calls = ["nth(i, 700)", "nth(i, -2)", "last(i)", "slice(i, 499, 3)", "slice(i, -2, 3)"]
+    selected = ", ".join(f"apoc.agg.{call}" for call in calls)
+    statement = f"UNWIND range(0, 1500) AS i RETURN i % 2 AS odd, {selected} ORDER BY odd"
+    assert await rows_of(server, statement) == [
+        [0, 1400, None, 1500, [998, 1000, 1002], [0]],
+        [1, 1401, None, 1499, [999, 1001, 1003], [1]],
+    ]
+
+
 async def test_only_the_retained_values_count_as_memory(server):
     rows = "UNWIND range(1, 8000) AS i WITH i, $text + i AS text RETURN size(apoc.agg."
     for call in ("last(text)", "slice(text, 0, 104)", "maxItems(text, i).items[0]"):
