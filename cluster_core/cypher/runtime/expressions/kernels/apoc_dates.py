@@ -3,6 +3,7 @@
 They compose the other temporal kernels as ``functions/apoc/dates.py`` composes the functions.
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from cluster_core.columns.primitives.arrays import Array
@@ -190,20 +191,19 @@ async def _format_temporal(call: TextCall, vector: Vector, pattern: _Option = No
     return await formatted(call, values, _named(pattern))
 
 
-TABLE: Final[Table] = {
-    f"apoc.{name.lower()}": pattern_kernel(body)
-    for name, body in {
-        "date.add": _add,
-        "date.convert": _convert,
-        "date.convertFormat": _convert_format,
-        "date.field": _field,
-        "date.fields": _fields,
-        "date.format": _format_time,
-        "date.fromISO8601": _from_iso,
-        "date.parse": _parse_time,
-        "date.toISO8601": _to_iso,
-        "temporal.format": _format_temporal,
-        "temporal.formatDuration": _format_duration,
-        "temporal.toZonedTemporal": _to_zoned,
-    }.items()
+_BODIES: Final[dict[str, Callable[..., Awaitable[Vector]]]] = {
+    "date.add": _add,
+    "date.convert": _convert,
+    "date.convertFormat": _convert_format,
+    "date.field": _field,
+    "date.fields": _fields,
+    "date.format": _format_time,
+    "date.fromISO8601": _from_iso,
+    "date.parse": _parse_time,
+    "date.toISO8601": _to_iso,
+    "temporal.format": _format_temporal,
+    "temporal.formatDuration": _format_duration,
+    "temporal.toZonedTemporal": _to_zoned,
 }
+
+TABLE: Final[Table] = {f"apoc.{name.lower()}": pattern_kernel(it) for name, it in _BODIES.items()}
