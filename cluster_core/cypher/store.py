@@ -624,6 +624,13 @@ class Schema(Protocol):
         """
         ...
 
+    async def catch_up_statistics(self, labels: Collection[str], types: Collection[str]) -> bool:
+        """Wait briefly for a large commit that :meth:`graph_stats` has not seen, as a scan would.
+
+        Returns True if the statistics may have changed.
+        """
+        ...
+
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
         """Return the indexes of :meth:`graph_stats` for these labels and types."""
         ...

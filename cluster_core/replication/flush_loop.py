@@ -220,6 +220,7 @@ class FlushLoop(ReplicaSet):
             replica.log.save_hard_state(batch, ready.hard_state)
         if ready.entries:
             replica.log.append(batch, ready.entries)
+            replica.scope.bytes_logged += sum([len(entry.data) for entry in ready.entries])
             last = ready.entries[-1]
             self._unsynced.persisted.append((replica, last.index, last.term))
         if not ready.committed:

@@ -578,6 +578,7 @@ class Replica:
         )
         batch.ingest(command.table)
         self.tables_applied += 1
+        self.scope.reloads += 1
         self._record_cache.begin(self.group)
 
     def _apply_configuration(self, batch: Batch, data: bytes) -> None:
@@ -641,6 +642,7 @@ class Replica:
             batch.delete_range(GATHERED, prefix, keys.after(prefix))
             gc_journal.end_load(self._engine, batch, self.group, self.mode.turn)
         self.mode = mode
+        self.scope.reloads += 1
         self.await_applied()
 
     def _carry_out(self, batch: Batch, transaction: bytes, commit: Timestamp) -> None:

@@ -121,6 +121,7 @@ class ReplicaSet(ABC):
             before=before,
         )
         replica.holds_writes = self.holds_writes
+        replica.scope.reloads += 1
         return replica
 
     def _take_in(self, replica: Replica) -> None:

@@ -18,7 +18,15 @@ class Scope[ReplicaT]:
     database, whatever a peer's request names.
     """
 
-    __slots__ = ("changes_applied", "claims", "holds", "partitions", "replicas")
+    __slots__ = (
+        "bytes_logged",
+        "changes_applied",
+        "claims",
+        "holds",
+        "partitions",
+        "reloads",
+        "replicas",
+    )
 
     def __init__(self, partitions: Partitions | None, clock: HybridClock) -> None:
         self.partitions: Final = partitions
@@ -27,3 +35,9 @@ class Scope[ReplicaT]:
         self.claims: Final = ClaimTable(partitions)
         self.changes_applied = 0
         """An estimate of the entries that the replicas have added to their change logs."""
+        self.bytes_logged = 0
+        """The size of the entries that the replicas have appended to their Raft logs."""
+        self.reloads = 0
+        """Counts the times that a replica may have got data without entries in its change log: by a
+        snapshot, a bulk load or a restore.
+        """

@@ -276,7 +276,7 @@ class Database:
         )
         self.sharding = Sharding(self.router)
         self.router.rpc.serve(SEARCH, self._serve_search)
-        self._sampler = Sampler(self.router, self.engine)
+        self._sampler = Sampler(self.router, self.reads)
         self._versions = VersionSource(self.router, self.reads, config.limits.timeout_ms)
         self.router.rpc.serve(GATHER, lambda _, it: self.statements.columns.gathers.serve(it))
         self.router.rpc.handle("fragment", self._serve_fragment, cancellable=True)

@@ -33,6 +33,7 @@ from cluster_core.cypher.parser.expressions import (
     ListOf,
     MapOf,
 )
+from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.graphs import plan_graph
@@ -95,6 +96,8 @@ class Plan:
     """The further cost if a ``LIMIT`` is never reached."""
     savings: dict[int, float] = field(default_factory=dict)
     """The cache's estimated saving in each reading phase after a write (``phases.py``)."""
+    scans: bool = False
+    """Some pattern starts at more than a lookup by CID or by a unique key."""
     variants: PlanVariants[Plan] | None = None
     outline: bytes = b""
     """Its description in the statement statistics, which its first run adds."""
@@ -139,8 +142,9 @@ def plan_statement(
             else:
                 _clauses(split.rest, builder, demand_at_end(query))
     properties = tuple(statement.properties)
+    scans = any(type(move.what) is Find and not move.is_point_read for move in statement.moves)
     return Plan(
-        builder.operators, statement.width, cost, properties, statement.spared_cost, savings
+        builder.operators, statement.width, cost, properties, statement.spared_cost, savings, scans
     )
 
 

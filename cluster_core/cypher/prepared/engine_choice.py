@@ -74,6 +74,9 @@ async def choose_engine(
 ) -> EngineChoice:
     """``stats`` is None for a query whose plan for the store needs none."""
     plan, info = await variant.plan(stats), variant.info
+    if stats and plan.scans and await store.catch_up_statistics(variant.labels, variant.types):
+        stats = await store.graph_stats(variant.labels, variant.types)
+        plan = await variant.plan(stats)
     choice = EngineChoice(variant, store, stats, plan)
     if limits.row_order == "any" and not isinstance(store, CachedStore):
         if variant.query.writes:

@@ -317,6 +317,12 @@ async def _finish(world: World, name: str, rows: list[Row], why_not: str) -> Non
     assert job.state == "done", why_not
 
 
+async def load_ring(world: World) -> None:
+    """Fill the database by a bulk load, without faults."""
+    await _send(world, "ring", rows := await _begin_load(world, "ring"))
+    await _finish(world, "ring", rows, "the load fails")
+
+
 async def _hand_over(world: World, to: SimNode) -> None:
     await _insist(world, lambda cluster: cluster.transfer_leadership(0, to.name))
     await world.until(

@@ -5,26 +5,33 @@ position of the last one in the id space estimates their number (Bar-Yossef et a
 Distinct Elements in a Data Stream, 2002). Sixteen entries from each of 64 partitions are accurate
 to a few percent. A server samples its own replicas on demand and caches the result briefly. One
 without a replica of the database asks a server that has some.
+
+A sample is *outdated* before it expires once the local replicas have applied as many changes as it
+has entities, so the cost of sampling stays a small share of the cost of those writes. A commit may
+be acknowledged before they have applied it. :meth:`Sampler.catch_up` waits for a large one.
 """
 
 import asyncio
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
 from operator import attrgetter
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
-from cluster_core.common.ports import Engine
 from cluster_core.common.scheduling.time_slice import TimeSlice
-from cluster_core.common.types import ID_BYTES, EntityId, GroupId
+from cluster_core.common.types import ID_BYTES, EntityId, GroupId, partition_of_group
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.errors import KotobaError
+from cluster_core.graph.evaluation.footprint import ANY_LABEL, ReadScope
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import EDGE, VERTEX, record_kind, record_properties
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import SLICE_WORK, record_work
 from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.replication.router import Router
+from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.plan import Where
 from cluster_core.scan.predicates import compile_where
 from cluster_core.storage import keys, mvcc
@@ -47,7 +54,15 @@ SAMPLE_TTL_S: Final = (1.0, 30.0)
 quickly.
 """
 
+CHANGES_MIN: Final = 100
+"""Fewer changes outdate no sample, nor do fewer than the entries that a new one would read."""
+
 ASK_TIMEOUT_S: Final = 0.3
+CATCH_UP_TIMEOUT_S: Final = 2.0
+_PAUSE_S: Final = 10.0
+"""After either timeout, plans do without for so long, rather than wait each time."""
+_CHANGE_BYTES: Final = 128
+"""About the least that a change takes in a Raft log."""
 
 _IDS: Final = 1 << 8 * ID_BYTES
 
@@ -99,15 +114,26 @@ _SAMPLE: Final = Method[_Subject, _Drawn](
 )
 
 
+class _Cached(NamedTuple):
+    sample: Sample
+    until: float
+    """Its expiry, in event loop time."""
+    changes: int
+    reloads: int
+    """The counters of the database's ``Scope`` before it was drawn."""
+
+
 class Sampler:
     """Samples the local replicas and caches the samples."""
 
-    def __init__(self, router: Router, engine: Engine) -> None:
+    def __init__(self, router: Router, reads: Reads) -> None:
         self._router = router
-        self._engine = engine
-        self._asks_again_at = 0.0
-        self._known: dict[tuple[int, str | None], tuple[float, Sample]] = {}
-        """Each sample with its expiry, in event loop time."""
+        self._reads = reads
+        self._asks_again_at = self._waits_again_at = 0.0
+        self._known: dict[_Subject, _Cached] = {}
+        self._changes_min = max(CHANGES_MIN, PER_PARTITION * router.partitions.count)
+        self._settled_bytes = 0
+        """The bytes that had been logged when the replicas last had no large backlog."""
         self.epoch = object()
         """Keeps the plans of one sampler from another, since a process has one plan cache."""
         router.rpc.serve(_SAMPLE, lambda _, request: self._draw_here(*request))
@@ -122,22 +148,84 @@ class Sampler:
         return found
 
     async def of(self, kind: int, label: str | None) -> Sample:
-        now = asyncio.get_running_loop().time()
-        until, sample = self._known.get((kind, label), (now, None))
-        if sample is None or until <= now:
-            if sample is not None:  # other statements use the old sample during the refresh
-                self._known[kind, label] = (now + SAMPLE_TTL_S[0], sample)
-            sample = await self._draw(kind, label) or sample or _UNKNOWN
-            ttl_s = min(max(SAMPLE_TTL_S[0], sample.count / 100), SAMPLE_TTL_S[1])
-            self._known.pop((kind, label), None)
-            self._known[kind, label] = (now + ttl_s, sample)
-            if len(self._known) > SAMPLES_MAX:
-                del self._known[next(iter(self._known))]
+        now, scope = asyncio.get_running_loop().time(), self._router.scope
+        if (cached := self._known.get(subject := (kind, label))) is not None:
+            if now < cached.until and not self._is_outdated(subject):
+                return cached.sample
+            # During the refresh, other statements may use a sample that has merely expired.
+            self._known[subject] = cached._replace(until=now + SAMPLE_TTL_S[0])
+        counters = scope.changes_applied, scope.reloads
+        sample = await self._draw(kind, label) or (cached.sample if cached else _UNKNOWN)
+        ttl_s = min(max(SAMPLE_TTL_S[0], sample.count / 100), SAMPLE_TTL_S[1])
+        self._known.pop(subject, None)
+        self._known[subject] = _Cached(sample, now + ttl_s, *counters)
+        if len(self._known) > SAMPLES_MAX:
+            del self._known[next(iter(self._known))]
         return sample
+
+    def _is_outdated(self, subject: _Subject, pending: float = 0) -> bool:
+        """Return True if a cached sample is outdated, or will be after ``pending`` changes."""
+        if (cached := self._known.get(subject)) is None:
+            return False
+        scope = self._router.scope
+        changes = self._in_all_partitions(scope.changes_applied - cached.changes + pending)
+        if changes < self._changes_min:
+            return cached.reloads != scope.reloads
+        # The samples of all nodes and of all relationships read the same entries.
+        shared = [subject] if subject[1] is not None else [(VERTEX, None), (EDGE, None)]
+        count = sum(self._known[it].sample.count for it in shared if it in self._known)
+        return changes >= count or cached.reloads != scope.reloads
+
+    def _in_all_partitions(self, local: float) -> float:
+        return local * self._router.partitions.count / (len(self._router.replicas) or 1)
+
+    async def catch_up(self, labels: Iterable[str], types: Iterable[str], deadline: float) -> bool:
+        """Wait until the local replicas have applied the commits that outdate these samples.
+
+        Returns True if there are any, so that the samples should be asked for again.
+        """
+        logged, now = self._router.scope.bytes_logged, asyncio.get_running_loop().time()
+        recent = self._in_all_partitions(logged - self._settled_bytes) / _CHANGE_BYTES
+        if recent < self._changes_min or now < self._waits_again_at:
+            return False
+        if self._in_all_partitions(pending := self._pending_changes()) < self._changes_min:
+            self._settled_bytes, pending = logged, 0
+        subjects: list[_Subject] = [(VERTEX, label) for label in (None, *labels)]
+        subjects += [(EDGE, name) for name in (None, *types)]
+        outdated = [subject for subject in subjects if self._is_outdated(subject, pending)]
+        if outdated and pending:
+            deadline = min(now + CATCH_UP_TIMEOUT_S, (now + deadline) / 2)
+            try:
+                async with asyncio.timeout_at(deadline):
+                    await self._settle(outdated, deadline)
+            except TimeoutError, KotobaError:
+                self._waits_again_at = now + _PAUSE_S
+        return bool(outdated)
+
+    def _pending_changes(self) -> float:
+        """Estimate the changes in the intents and the unapplied log entries of local replicas."""
+        changes = 0.0
+        for replica in self._router.replicas.values():
+            if replica.failed is None and (log := replica.log).last_index() > replica.applied:
+                changes += (log.size - log.bytes_up_to(replica.applied)) / _CHANGE_BYTES
+            if replica.intents:
+                changes += sum(intent.estimated_changes for intent in replica.intents.stored())
+        return changes
+
+    async def _settle(self, subjects: list[_Subject], deadline: float) -> None:
+        """Wait for what a strong scan of ``subjects`` on the local replicas would wait for."""
+        reads, point = self._reads, (await self._reads.snapshot(deadline)).point
+        local = map(partition_of_group, self._router.replicas)
+        for partition in reads.unsettled(local, point):
+            await reads.wait_applied(partition, point.applied.get(partition, 0))
+            for kind, label in subjects:
+                with suppress(ReadAgain):
+                    scope = ReadScope(kind, [label or ANY_LABEL])
+                    await reads.settle(partition, point.timestamp, None, scope=scope)
 
     def latest(self, kind: int, label: str | None) -> Sample | None:
         """Return the cached sample, however old, and draw none."""
-        return self._known.get((kind, label), (0, None))[1]
+        return cached.sample if (cached := self._known.get((kind, label))) else None
 
     def discard(self, label: str | None) -> None:
         """Forget the samples of ``label``, or all, and make the database's plans stale."""
@@ -155,7 +243,6 @@ class Sampler:
         return Sample(drawn[0], properties)
 
     async def _ask_holder(self, kind: int, label: str | None) -> _Drawn:
-        """After a failure, plans do without statistics for a while, rather than wait each time."""
         router, now = self._router, asyncio.get_running_loop().time
         holders = router.rpc.peers & router.electorate(router.partitions.groups)
         if not holders or now() < self._asks_again_at:
@@ -166,7 +253,7 @@ class Sampler:
             deadline = now() + ASK_TIMEOUT_S + router.host.slack_s
             return await router.rpc.call(holder, _SAMPLE, (kind, label), deadline)
         except KotobaError:
-            self._asks_again_at = now() + SAMPLE_TTL_S[1] / 3
+            self._asks_again_at = now() + _PAUSE_S
             return None
 
     async def _draw_here(self, kind: int, label: str | None) -> _Drawn:
@@ -218,7 +305,7 @@ class Sampler:
         found: list[bytes] = []
         size, time_slice = 0, TimeSlice(SLICE_WORK)
         for entity, group in drawn[:RECORDS_MAX]:
-            _, record = mvcc.newest(self._engine, keys.entity(group, entity)) or (0, b"")
+            _, record = mvcc.newest(self._reads.engine, keys.entity(group, entity)) or (0, b"")
             size += len(record)
             if size > RECORD_BYTES_MAX:
                 break

@@ -184,6 +184,7 @@ class CachedStore:
     set_expiry = _forwarded(Store.set_expiry)
     expiry_statuses = _forwarded(Store.expiry_statuses)
     graph_stats = _forwarded(Store.graph_stats)
+    catch_up_statistics = _forwarded(Store.catch_up_statistics)
     ready_indexes = _forwarded(Store.ready_indexes)
     discard_statistics = _forwarded(Store.discard_statistics)
     expedite_builds = _forwarded(Store.expedite_builds)

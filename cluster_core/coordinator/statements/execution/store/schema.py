@@ -40,6 +40,12 @@ class StoreSchema(StoreCacheAccess):
             has_creation_order=self._context.limits.row_order == "created",
         )
 
+    async def catch_up_statistics(self, labels: Collection[str], types: Collection[str]) -> bool:
+        reader = self.snapshot_reader
+        if reader.will_speculate:  # its scan limit is low, and the next attempt does wait
+            return False
+        return await self._context.sampler.catch_up(labels, types, reader.deadline)
+
     def ready_indexes(self, labels: Sequence[str]) -> Sequence[Index]:
         return self._schema.ready(labels)
 
