@@ -115,6 +115,8 @@ class Search(NamedTuple):
     where: Where | None = None
     is_tracked: bool = True
     """If False, it stays out of the read set, and no result may depend on it alone."""
+    preferred_index: int = 0
+    """The id of the index to read if several apply. It changes neither the rows nor their order."""
 
 
 class Links(NamedTuple):

@@ -78,9 +78,12 @@ class _Candidate(NamedTuple):
 
 
 def choose_access(
-    query: FindNodes | FindEdges | Count, indexes: Sequence[IndexDefinition]
+    query: FindNodes | FindEdges | Count, indexes: Sequence[IndexDefinition], preferred: int = 0
 ) -> Access:
-    """Choose the access path for ``query`` among the ``indexes`` that its snapshot may use."""
+    """Choose the access path for ``query`` among the ``indexes`` that its snapshot may use.
+
+    A caller with statistics may name the id of a ``preferred`` index, which wins if it applies.
+    """
     labels = labels_of(query)
     if not labels:
         counts_labels = _counts_edges_by_label(query)
@@ -95,7 +98,7 @@ def choose_access(
     if not found:
         exact = where is None and len(labels) == 1
         return Access(label=labels[0], exact=exact)
-    best = min(found, key=lambda candidate: candidate.rank)
+    best = min(found, key=lambda it: (it.definition.id != preferred, it.rank))
     names = properties_of(best.definition)
     return Access(
         label=best.definition.label,

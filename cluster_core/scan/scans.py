@@ -175,26 +175,29 @@ async def _scan_all(
     return [result for _, result in asked]
 
 
-def _scan_task(query: FindNodes | FindEdges, gather: ScatterGather, after: bytes) -> ScanTask:
+def _scan_task(
+    query: FindNodes | FindEdges, gather: ScatterGather, after: bytes, preferred: int = 0
+) -> ScanTask:
     """Return the task for a page, without its partitions."""
     if isinstance(query, FindNodes):
         kind, labels = VERTEX, list(query.labels)
     else:
         kind, labels = EDGE, [] if query.label is None else [query.label]
-    where, access = encode_where(query.where), _access(query, gather)
+    where, access = encode_where(query.where), _access(query, gather, preferred)
     return ScanTask([], kind, labels, where, query.order_by, query.limit, after, access)
 
 
 def stream(
-    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int
+    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int, preferred: int = 0
 ) -> AsyncIterator[list[Entity]]:
     """Yield all pages of a query. Their size grows from its ``limit`` to ``limit_max``.
 
     The rows and their order are those of :func:`find`. If the scan budget runs out, it sets
-    ``gather.bound`` and ends early.
+    ``gather.bound`` and ends early. Without ``order_by``, it reads the ``preferred`` index.
     """
-    pages = _ordered_pages if query.order_by else _merged_pages
-    return pages(query, gather, limit_max)
+    if query.order_by:
+        return _ordered_pages(query, gather, limit_max)
+    return _merged_pages(query, gather, limit_max, preferred)
 
 
 async def _ordered_pages(
@@ -213,10 +216,10 @@ async def _ordered_pages(
 
 
 async def _merged_pages(
-    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int
+    query: FindNodes | FindEdges, gather: ScatterGather, limit_max: int, preferred: int
 ) -> AsyncIterator[list[Entity]]:
     """Merge the servers' scans by position. Rows that must wait are buffered, not read again."""
-    task = _scan_task(query, gather, b"")
+    task = _scan_task(query, gather, b"", preferred)
     servers = [
         _ServerScan(node, structs.replace(task, partitions=partitions), gather)
         for node, partitions in sorted(gather.every_partition().items())
@@ -285,10 +288,12 @@ class _ServerScan:
         return taken
 
 
-def _access(query: FindNodes | FindEdges | Count, gather: ScatterGather) -> Access:
+def _access(
+    query: FindNodes | FindEdges | Count, gather: ScatterGather, preferred: int = 0
+) -> Access:
     timestamp = gather.point.timestamp
     usable = [one for one in gather.host.indexes(labels_of(query)) if one.since <= timestamp]
-    access = choose_access(query, usable)
+    access = choose_access(query, usable, preferred)
     if access.index:
         gather.host.count_index_read(access.index)
     return access

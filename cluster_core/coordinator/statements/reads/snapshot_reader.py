@@ -381,7 +381,7 @@ class SnapshotReader:
         else:
             label = next(iter(search.labels), None)
             query = FindEdges(label=label, where=where, order_by=order_by, limit=limit)
-        stream = scans.stream(query, gather, PAGE_MAX)
+        stream = scans.stream(query, gather, PAGE_MAX, search.preferred_index)
         tally = self._tally_for(search)
         while (page := await _examining(anext(stream, None), gather, tally)) is not None:
             tally.with_index += ENTRIES_PER_MATCH * len(page)

@@ -12,7 +12,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from itertools import chain, product, repeat
+from itertools import chain, product, repeat, takewhile
 from math import prod
 from typing import Final, NamedTuple, cast
 
@@ -20,7 +20,11 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, id_of
 from cluster_core.coordinator.statements.reads.index_candidates import RECORDS_PER_SEEK
-from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX, SnapshotReader
+from cluster_core.coordinator.statements.reads.snapshot_reader import (
+    KINDS,
+    PAGE_MAX,
+    SnapshotReader,
+)
 from cluster_core.coordinator.statements.reads.statistics import Sampler
 from cluster_core.coordinator.statements.writes.adjacency_cache import AdjacencyCache
 from cluster_core.coordinator.statements.writes.change_index import labels_of
@@ -41,7 +45,7 @@ from cluster_core.cypher.semantics.property_values import (
 from cluster_core.cypher.store import Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
-from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.indexes.definitions import IndexDefinition, properties_of
 from cluster_core.graph.indexes.unique import UniqueKey
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.records import VERTEX
@@ -197,6 +201,7 @@ class WriteOverlay:
         """Yield pages of the snapshot alone."""
         lookup = await self._unique_lookup(search)
         if lookup is None or (order is not None and lookup.size > 1):
+            search = await self._by_best_index(search)
             async for page in self._snapshot_reader.pages(search, first, order):
                 yield await self._elements.of_page(self._outside_hubs(page))
             return
@@ -209,6 +214,27 @@ class WriteOverlay:
             yield await self._elements.of_each(
                 [owner for owner in new.values() if fits(owner.labels, owner.properties)]
             )
+
+    async def _by_best_index(self, search: Search) -> Search:
+        """Among several indexes for the equalities of a search, prefer the most selective."""
+        if len(listed := _listed_values(search.where)) < 2:
+            return search
+        indexes = await self._snapshot_reader.indexes_on(search.labels)
+        usable = [index for index in indexes if not index.unique and index.property in listed]
+        if len(usable) < 2:
+            return search
+        entries = {}
+        for index in usable:
+            sample = await self._sampler.of(KINDS[search.of], index.label)
+            count, names = (
+                max(sample.count, 1),
+                takewhile(listed.__contains__, properties_of(index)),
+            )
+            shares = (min(len(listed[it]) * sample.per_value(it) / count, 1) for it in names)
+            entries[index.id] = max(count * prod(shares), 1)
+        if len(set(entries.values())) == 1:
+            return search
+        return search._replace(preferred_index=min(entries, key=entries.__getitem__))
 
     def _outside_hubs(self, page: list[Entity]) -> list[Entity]:
         """Leave out the edges of deleted hubs."""
@@ -442,7 +468,7 @@ class WriteOverlay:
         is_indexed = any(not index.unique and index.property in names for index in indexes)
         pages: AsyncIterator[Sequence[Entity]]
         if is_indexed or not self._caches:
-            pages = self._snapshot_reader.pages(search, PAGE_MAX)
+            pages = self._snapshot_reader.pages(await self._by_best_index(search), PAGE_MAX)
         else:
             pages = self._seek_directories().candidates(search, names, list(by_key))
         async for page in pages:

@@ -114,3 +114,25 @@ async def test_a_graph_that_grows_from_empty_gets_new_plans(server, growth, star
     await rows_of(server, f"UNWIND range(1, 500) AS id CREATE {growth}")
     first, *_ = await plan_of(server, statement)
     assert (first.name, start in first.details) == ("NodeScan", True)
+
+
+@pytest.mark.parametrize(
+    "lookup",
+    [
+        "MATCH (:Thing)-[f:FACT {uuid: uuid}]->() WHERE f.tenant IN ['one']",
+        "MATCH (f:Thing {tenant: 'one', uuid: uuid})",
+        "MERGE (f:Thing {tenant: 'one', uuid: uuid})",
+    ],
+)
+async def test_the_store_reads_the_most_selective_index(server, lookup):
+    for element in ("(x:Thing)", "()-[x:FACT]-()"):
+        for name in ("tenant", "uuid"):
+            await rows_of(server, f"CREATE INDEX FOR {element} ON (x.{name})")
+    await rows_of(server, "CALL db.awaitIndexes()")
+    await rows_of(
+        server,
+        """UNWIND range(1, 500) AS i
+        CREATE (n:Thing {tenant: 'one', uuid: i})-[:FACT {tenant: 'one', uuid: i}]->(n)""",
+    )
+    result = await server.execute_cypher(f"UNWIND [3, 4, 5] AS uuid {lookup} RETURN f.uuid")
+    assert (sorted(result.rows), result.scanned < 50) == ([[3], [4], [5]], True)
