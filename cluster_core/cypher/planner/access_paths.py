@@ -1,7 +1,7 @@
 """Access path selection: the cheapest way to find one element of a pattern without an expansion."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Set
 from typing import Final, Literal, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Link
@@ -79,6 +79,31 @@ class Find(NamedTuple):
         """The conditions that it searches by, other than labels."""
         used = [fact.condition for fact in (*self.compared, *self.keys, self.identified) if fact]
         return list(dict.fromkeys(used)) if self.disjunction is None else [self.disjunction]
+
+    @property
+    def equalities(self) -> list[Compared | JoinKey | Identified]:
+        """The ``=`` and ``IN`` that it searches by, or that its branches do."""
+        if self.branches:
+            return [fact for branch, _ in self.branches for fact in branch.equalities]
+        if self.identified is not None:
+            return [self.identified]
+        return [*(it for it in self.compared if it.operator in ("eq", "in")), *self.keys]
+
+    def varies(self, fixed: Set[int]) -> bool:
+        """Return True if an equality reads a slot other than the ``fixed`` ones."""
+        return any(not fact.needs <= fixed for fact in self.equalities)
+
+    @property
+    def is_point_read(self) -> bool:
+        """True for a lookup by CID or by a unique key."""
+        return self.how == "cid" or (self.by_index is not None and self.by_index.unique)
+
+    @property
+    def is_indexed(self) -> bool:
+        """True if the store finds the elements for a row without a scan."""
+        if self.branches:
+            return all(branch.is_indexed for branch, _ in self.branches)
+        return self.is_point_read or self.searches_by_row
 
     @property
     def is_by_equalities(self) -> bool:
@@ -160,7 +185,10 @@ class AccessPaths:
         is_indexed = all(self._estimates.index("edges", (name,), known) for name in types)
         return is_indexed and len(types) <= _TYPES_MAX and link.slot != self._anchor
 
-    def best(self, slot: int, unbound: set[int], rows: float) -> Access:
+    def best(
+        self, slot: int, unbound: set[int], rows: float, risk: Callable[[Find], int] | None
+    ) -> Access:
+        """If there may be many rows, their ``risk`` ranks the access paths before their cost."""
         facts, link = self._pattern.facts[slot], self._links.get(slot)
         scan = self._with(Find(slot, link, "scan", self.labels(slot), []), facts, unbound)
         if (hinted := self.hinted(slot, scan.compared)) is not None:
@@ -177,10 +205,14 @@ class AccessPaths:
             return _union(scan, None, [(self._search(find, rows), []) for find in typed])
         best = self._search(scan, rows)
         for condition, alternatives in facts.disjunctions.items():
-            branches = [self._branch(scan, each, unbound, rows) for each in alternatives]
+            branches = [
+                self._branch(scan, each, unbound, rows, repeats=risk is not None)
+                for each in alternatives
+            ]
             if all(conditions for _, conditions in branches):
                 union = _union(scan, condition, branches)
-                best = union if self._is_better(union, best, rows) else best
+                is_safer = risk is not None and risk(union.find) < risk(best.find)
+                best = union if is_safer or self._is_better(union, best, rows) else best
         return best
 
     def _with(self, scan: Find, facts: Facts, unbound: set[int]) -> Find:
@@ -192,14 +224,14 @@ class AccessPaths:
         return scan._replace(compared=scan.compared + compared, keys=(*scan.keys, *keys))
 
     def _branch(
-        self, scan: Find, facts: Facts, unbound: set[int], rows: float
+        self, scan: Find, facts: Facts, unbound: set[int], rows: float, *, repeats: bool
     ) -> tuple[Access, list[Condition]]:
         """The conditions are empty if the alternative would need a scan of its own."""
         labels = {} if scan.link else facts.labels
         labelled = scan._replace(labels=tuple(dict.fromkeys((*scan.labels, *labels))))
         access = self._search(self._with(labelled, facts, unbound), rows)
         find, shared = access.find, scan.conditions
-        is_join = find.how != "scan" and rows > NESTED_ROWS_MAX
+        is_join = find.how != "scan" and (repeats or rows > NESTED_ROWS_MAX)
         if not (labels or is_join or self._is_keyed(find)) or any(
             compared.bound_of for compared in facts.compared
         ):
@@ -247,9 +279,10 @@ class AccessPaths:
     def _method(self, scan: Find) -> Find:
         """Choose among a seek, a hash join and a scan."""
         estimates, compared = self._estimates, scan.compared
+        ranked = self._most_selective_first(scan)
         if estimates.is_cached:  # the first comparison chooses the value index
-            compared = sorted(compared, key=lambda each: self.selectivities[each.condition])
-        index = estimates.index(scan.of, scan.labels, compared)
+            compared = ranked
+        index = estimates.index(scan.of, scan.labels, ranked)
         keys = tuple(key for key in scan.keys if key.listed is None) or scan.keys[:1]
         find = scan._replace(compared=compared, by_index=index, keys=keys)
         if sought := self._sought(find):
@@ -257,9 +290,39 @@ class AccessPaths:
             keys = tuple(key for key in keys if key.condition in conditions)
             index = estimates.index(scan.of, scan.labels, sought)
             return find._replace(how="seek", compared=sought, by_index=index, keys=keys)
-        if keys and not (find.searches_by_row or (index and index.unique)):
-            return find._replace(how="hash")
+        if keys and not (self._has_join_index(find) or (index and index.unique)):
+            return find._replace(how="hash", by_index=None if find.searches_by_row else index)
         return find._replace(keys=())
+
+    def _most_selective_first(self, scan: Find) -> list[Compared]:
+        """Without a sample to tell, prefer a unique key, and then a value that varies by row."""
+        estimates, shares = self._estimates, self.selectivities
+        if len(scan.compared) < 2 or estimates.is_measured(scan.of, scan.labels):
+            return sorted(scan.compared, key=lambda each: (shares[each.condition], not each.needs))
+        declared = estimates.declared(scan.labels)
+
+        def rank(each: Compared) -> tuple[bool, bool, bool, bool, float]:
+            is_equality, index = each.operator in ("eq", "in"), declared.get(each.property)
+            is_key = index is not None and index.unique and len(index.properties) == 1
+            return not is_equality, not is_key, not each.needs, not index, shares[each.condition]
+
+        return sorted(scan.compared, key=rank)
+
+    def _has_join_index(self, find: Find) -> bool:
+        """Return True if an index lookup for each row should serve the keys of a join.
+
+        A hash join uses all keys, so it replaces an index that leaves some to the filter and is
+        known to be unselective.
+        """
+        if find.by_index is None or not find.searches_by_row:
+            return False
+        names = find.by_index.properties
+        served = dict.fromkeys(each.condition for each in find.compared if each.property in names)
+        return (
+            all(key.condition in served for key in find.keys)
+            or not self._estimates.is_measured(find.of, find.labels)
+            or self._estimates.is_selective(find.of, find.labels, self._share(served))
+        )
 
     def _sought(self, find: Find) -> list[Compared]:
         """Return the comparisons of a seek, if there is one.

@@ -42,6 +42,8 @@ _SHARE_MIN: Final = 0.01
 """Edges written since they were counted may connect other labels."""
 _COUNTED_MIN: Final = 1_000
 """Fewer relationships have no costly hub, and their counts are soon outdated."""
+_MEASURED_MIN: Final = 32
+"""Fewer elements tell nothing about the values of those that a load may add."""
 
 
 class Estimates:
@@ -95,6 +97,17 @@ class Estimates:
         cardinality = self._cardinality(of, labels)
         return _WITHOUT_GRAPH_STATS if cardinality is None else max(cardinality.count, 1.0)
 
+    def is_measured(self, of: Of, labels: Iterable[str] = ()) -> bool:
+        """Return True if there are enough elements to tell a selective property from another."""
+        return self.count(of, labels) >= _MEASURED_MIN
+
+    def is_selective(self, of: Of, labels: Iterable[str], share: float) -> bool:
+        """Return True if ``share`` of the elements is at most about the square root of them."""
+        return share * share * self.count(of, labels) <= 2
+
+    def has_measured_degrees(self, link: Link) -> bool:
+        return self.relationships(link) >= _MEASURED_MIN and self.is_measured("nodes")
+
     def selectivity(self, of: Of, labels: Iterable[str], compared: Compared) -> float:
         """Estimate the fraction of the elements with ``labels`` that satisfy ``compared``."""
         cardinality, value = self._cardinality(of, labels), compared.value
@@ -112,7 +125,8 @@ class Estimates:
         return min(max(guess, 0.5 / count), 1.0)
 
     def index(self, of: Of, labels: Iterable[str], compared: list[Compared]) -> Index | None:
-        """Return the best index for these comparisons, if any applies."""
+        """Return the best index, if any applies. Among equals, an earlier comparison decides."""
+        names = [it.property for it in compared]
         equal = {it.property for it in compared if it.operator == "eq"}
         listed = {it.property for it in compared if it.operator in ("eq", "in") and of == "nodes"}
         ranged = {it.property for it in compared if it.operator not in ("contains", "exists")}
@@ -124,9 +138,10 @@ class Estimates:
             is_sought = index.kind == "text" and index.properties[0] in sought
             return index.properties[0] in ranged or (is_sought and not self.is_cached)
 
-        def merit(index: Index) -> tuple[bool, bool, int]:
+        def merit(index: Index) -> tuple[bool, bool, int, int]:
             bounded = len(list(takewhile(ranged.__contains__, index.properties)))
-            return index.unique, equal >= {*index.properties}, 1 if index.unique else bounded
+            is_equal, place = equal >= {*index.properties}, names.index(index.properties[0])
+            return index.unique, is_equal, 1 if index.unique else bounded, -place
 
         fitting = (it for it in self._graph_stats.indexes if it.label in labels and applies(it))
         return max(fitting, key=merit, default=None)

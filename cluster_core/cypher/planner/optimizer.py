@@ -2,11 +2,13 @@
 
 An order is a list of *moves*, each a lookup or an expansion. The optimizer extends each of the
 best first moves greedily, by the cost of a move and the rows it leaves, and picks the order with
-the lowest total cost. A unit of cost is about a microsecond.
+the lowest total cost. A unit of cost is about a microsecond. Moves that a wrong estimate would make
+quadratic are excluded first (``regret.py``).
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Link
@@ -19,8 +21,9 @@ from cluster_core.cypher.planner.cardinality import (
     Estimates,
 )
 from cluster_core.cypher.planner.conditions import Condition, Pattern
+from cluster_core.cypher.planner.regret import Guarantees, Risk, Risks
 
-__all__ = ["Follow", "Move", "best_order"]
+__all__ = ["Follow", "Move", "best_order", "guarantees_after"]
 
 
 _FIRST_MOVES_MAX: Final = 4
@@ -36,6 +39,14 @@ class Follow(NamedTuple):
 
     link: Link
     backwards: bool
+    lists_ends: bool = False
+    """It only binds the far end of a shortest path, to each reachable node. The path is a later
+    move.
+    """
+
+    @property
+    def near(self) -> int:
+        return self.link.right if self.backwards else self.link.left
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +64,7 @@ class Move:
     @property
     def is_point_read(self) -> bool:
         """True for a lookup by CID or by a unique key."""
-        what = self.what
-        if not isinstance(what, Find):
-            return False
-        return what.how == "cid" or (what.by_index is not None and what.by_index.unique)
+        return isinstance(self.what, Find) and self.what.is_point_read
 
     @property
     def scans_all_nodes(self) -> bool:
@@ -75,13 +83,30 @@ class Move:
 
 
 def best_order(
-    pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool, anchor: int | None = None
+    pattern: Pattern,
+    estimates: Estimates,
+    rows: float,
+    *,
+    seeks: bool,
+    anchor: int | None = None,
+    given: Guarantees | None = None,
 ) -> list[Move]:
     """Return the cheapest order, or the cheapest that starts with a scan for ``anchor``, if any.
 
-    With ``seeks``, use seeks even for constant values.
+    With ``seeks``, use seeks even for constant values. A caller that only asks for a price may
+    leave out what is ``given``, and then takes the estimate of one row at its word.
     """
-    return _Optimizer(pattern, estimates, seeks, anchor).best(rows)
+    given = given or Guarantees(is_single=rows <= 1)
+    return _Optimizer(pattern, estimates, seeks, anchor).best(rows, given)
+
+
+def guarantees_after(move: Move, given: Guarantees) -> Guarantees:
+    find = move.what
+    if not (isinstance(find, Find) and move.has_one_key and find.link is None):
+        return given.after(move.binds, multiplies=True)
+    if given.is_single or not find.varies(given.fixed):
+        return given._replace(fixed=given.fixed | move.binds)
+    return given
 
 
 class _Optimizer:
@@ -93,6 +118,7 @@ class _Optimizer:
         self.estimates = estimates
         self.access = AccessPaths(pattern, estimates, seeks, anchor)
         self.costs = self.access.costs
+        self.risks = Risks(self.access, estimates)
         self.declares = pattern.graph.declares
         self.links = {link.slot: link for link in pattern.links}
         self.selectivities = self.access.selectivities
@@ -104,9 +130,10 @@ class _Optimizer:
             for slot in sorted(condition.needs):
                 self.conditions_on.setdefault(slot, []).append(condition)
 
-    def best(self, rows: float) -> list[Move]:
+    def best(self, rows: float, given: Guarantees) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
-        first = sorted(self._moves(unbound, self.pattern.links, rows), key=self._greedy_score)
+        first = self._moves(unbound, self.pattern.links, rows, given)
+        first.sort(key=self._greedy_score)
         joined = set().union(*(it.needs for it in self.pattern.conditions if len(it.needs) > 1))
         self.products = [
             (move.what.slot, move.binds)
@@ -115,30 +142,62 @@ class _Optimizer:
         ]
         if self.anchor is not None:
             first = [it for it in first if type(it.what) is Find and it.what.slot == self.anchor]
-        first = [it for it in first if self._is_hinted(it)] or first
+        first = [it for it in first if self._is_hinted(it)] or self._safest(first, given)
         if self.estimates.has_creation_order and any(it.what.link for it in first):
             # Hops from all nodes list relationships in another order than a scan of them does.
             # The age of a sample must not choose between the two.
             first = [it for it in first if not it.scans_all_nodes]
-        orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
+        orders = [self._from(move, set(unbound), given) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
 
-    def _from(self, first: Move, unbound: set[int]) -> list[Move]:
+    def _from(self, first: Move, unbound: set[int], given: Guarantees) -> list[Move]:
         order: list[Move] = []
         links = self.pattern.links
         move: Move | None = first
         while move is not None:
             order.append(move)
             unbound -= move.binds
-            links = [link for link in links if link is not move.what.link]
-            move = min(self._moves(unbound, links, move.rows), key=self._greedy_score, default=None)
+            if not (isinstance(move.what, Follow) and move.what.lists_ends):
+                links = [link for link in links if link is not move.what.link]
+            given = guarantees_after(move, given)
+            moves = self._safest(self._moves(unbound, links, move.rows, given), given)
+            move = min(moves, key=self._greedy_score, default=None)
         return order
 
-    def _moves(self, unbound: set[int], links: list[Link], rows: float) -> list[Move]:
+    def _safest(self, moves: list[Move], given: Guarantees) -> list[Move]:
+        """Exclude the moves that may be quadratic, if there is a safer one."""
+        if given.is_single or len(moves) < 2:
+            return moves
+        tolerated = min(self._tolerated_beside(move.what, given) for move in moves)
+        kept = [
+            move
+            for move in moves
+            if isinstance(move.what, Follow)
+            or self.risks.of(move.what, given.fixed) <= tolerated
+            or self._is_hinted(move)
+        ]
+        # An expansion from the same node in every row is a product too.
+        joined = {
+            find.slot
+            for move in kept
+            if isinstance(find := move.what, Find)
+            and find.is_indexed
+            and self.risks.of(find, given.fixed) == Risk.JOIN
+        }
+        return [it for it in kept if isinstance(it.what, Find) or joined.isdisjoint(it.binds)]
+
+    def _tolerated_beside(self, what: Find | Follow, given: Guarantees) -> Risk:
+        if isinstance(what, Find):
+            return self.risks.tolerated_beside(what, given.fixed)
+        return Risk.JOIN if what.near in given.fixed else Risk.BOUNDED
+
+    def _moves(
+        self, unbound: set[int], links: list[Link], rows: float, given: Guarantees
+    ) -> list[Move]:
         large = {*[slot for slot, binds in self.products if binds <= unbound][_PRODUCTS_MAX:]}
         nodes = [node for node in self.pattern.graph.nodes if node in unbound and node not in large]
         simple = (link for link in links if not link.shortest and link.slot not in large)
-        moves = [move for link in simple for move in self._along(link, unbound, rows)]
+        moves = [move for link in simple for move in self._along(link, unbound, rows, given)]
         # Knowing its end does not shorten a variable-length expansion; it repeats for each end.
         ahead = {
             node
@@ -146,40 +205,63 @@ class _Optimizer:
             if (link := move.what.link) and link.length is not None
             for node in move.binds
         }
-        finds = (self._find(node, None, unbound, rows) for node in nodes)
+        finds = (self._find(node, None, unbound, rows, given) for node in nodes)
         moves += [it for it in finds if it.binds.isdisjoint(ahead) or it.rows < 1.5 * rows]
-        if len(moves) == len(nodes) == len(links) == 1 and self._may_bind_end(links[0], nodes[0]):
-            return [self._shortest_from(links[0], nodes[0], moves[0], rows)]
+        is_last = len(moves) == len(nodes) == len(links) == 1
+        for link in links:
+            if link.shortest and len(ends := {link.left, link.right} & unbound) == 1:
+                moves = [
+                    self._end_of_shortest(link, move, rows, given, is_last=is_last)
+                    if isinstance(move.what, Find) and move.binds == ends
+                    else move
+                    for move in moves
+                ]
         if moves or not links:
             return moves
         return [Move(Follow(links[0], False), {links[0].slot}, rows * self.costs.scan, rows, rows)]
 
-    def _may_bind_end(self, link: Link, far: int) -> bool:
-        """Return True if one breadth-first search gives a link's shortest paths to all ``far``."""
+    def _may_bind_end(self, link: Link) -> bool:
+        """Return True if one breadth-first search gives a link's shortest paths to all ends."""
         pattern = self.pattern
-        if not (link.shortest and self.estimates.is_cached and link.slot in self.declares):
-            return False
         whole = {link.slot, *(path.slot for path in pattern.graph.paths)}
         return (
-            (link.left == far) != (link.right == far)
+            self.estimates.is_cached
             and (link.length is None or link.length[0] <= 1)
             and all(it in pattern.post_filters for it in pattern.conditions if it.needs & whole)
             and all(slots_of(it) <= {own} for own, it in link.each)
             and not any(Condition(it, set()).may_fail for _, it in link.each)
         )
 
-    def _shortest_from(self, link: Link, far: int, find: Move, rows: float) -> Move:
-        """Let the search produce the far ends, unless they are so few that ``find`` is better."""
-        backwards, ends = far == link.left, find.rows / max(rows, 1 / ROWS_MAX)
+    def _end_of_shortest(
+        self,
+        link: Link,
+        lookup: Move,
+        rows: float,
+        given: Guarantees,
+        *,
+        is_last: bool,
+    ) -> Move:
+        """Let a search produce the far ends, unless they are so few that ``lookup`` is better."""
+        find = lookup.what
+        assert isinstance(find, Find)
+        if link.left == link.right or link.slot not in self.declares or find.slot == self.anchor:
+            return lookup
+        far, estimates = find.slot, self.estimates
+        backwards, ends = far == link.left, lookup.rows / max(rows, 1 / ROWS_MAX)
         labels = self.access.labels(link.right if backwards else link.left)
-        walked = self.estimates.fan_out(link, not backwards, labels)
-        walked = min(walked, self.estimates.relationships(link))
-        if ends <= max(LIST_ITEMS, rows / 4, walked / _HOPS_PER_PAIR):
-            return find
+        walked = min(estimates.fan_out(link, not backwards, labels), estimates.relationships(link))
+        shared = min(rows / 4, walked * _HOPS_PER_PAIR)  # the rows share a search from each end
+        are_few = ends <= max(LIST_ITEMS, shared, walked / _HOPS_PER_PAIR)
+        if are_few and (given.is_single or find.equalities or estimates.has_measured_degrees(link)):
+            return lookup
         found, cost = rows * min(walked, ends), rows * (self.costs.scan + ends * self.costs.row)
-        return Move(Follow(link, backwards), {link.slot, far}, cost, found, found)
+        if is_last and self._may_bind_end(link):
+            return Move(Follow(link, backwards), {link.slot, far}, cost, found, found)
+        return Move(Follow(link, backwards, lists_ends=True), {far}, cost, rows * walked, found)
 
-    def _along(self, link: Link, unbound: set[int], rows: float) -> Iterator[Move]:
+    def _along(
+        self, link: Link, unbound: set[int], rows: float, given: Guarantees
+    ) -> Iterator[Move]:
         left, right = link.left not in unbound, link.right not in unbound
         if link.slot not in self.declares:
             binds = {link.left, link.right} & unbound
@@ -189,7 +271,7 @@ class _Optimizer:
             for backwards in [False] * left + [True] * right:
                 yield self._follow(link, backwards, unbound, rows)
         elif link.length is None and self.access.can_find(link, unbound):
-            yield self._find(link.slot, link, unbound, rows)
+            yield self._find(link.slot, link, unbound, rows, given)
 
     def _walks(self, link: Link, backwards: bool) -> tuple[float, float, float]:
         """Return the fan-out of a link, and the shares of it that end at the labels of the far
@@ -221,8 +303,11 @@ class _Optimizer:
             cost = cost if link.length else rows * self.costs.look_up
         return self._move(Follow(link, backwards), {link.slot, far} & unbound, unbound, cost, found)
 
-    def _find(self, slot: int, link: Link | None, unbound: set[int], rows: float) -> Move:
-        find, cost, matches = self.access.best(slot, unbound, rows)
+    def _find(
+        self, slot: int, link: Link | None, unbound: set[int], rows: float, given: Guarantees
+    ) -> Move:
+        risk = None if given.is_single else partial(self.risks.of, fixed=given.fixed)
+        find, cost, matches = self.access.best(slot, unbound, rows, risk)
         binds = {slot} if link is None else {slot, link.left, link.right}
         twice = 2 if link is not None and link.direction == "both" else 1
         return self._move(find, binds, unbound, cost, rows * matches * twice)

@@ -180,7 +180,7 @@ class PatternState:
     # Hops
 
     def _hop_spec(self, follow: Follow, *, each: bool = True) -> HopSpec:
-        link, backwards = follow
+        link, backwards = follow.link, follow.backwards
         near, far = (link.right, link.left) if backwards else (link.left, link.right)
         conditions = []
         for slot, condition in link.each:

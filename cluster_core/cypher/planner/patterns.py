@@ -21,7 +21,7 @@ from cluster_core.cypher.planner.joins import (
     plan_loop_scan,
     plan_union,
 )
-from cluster_core.cypher.planner.optimizer import Follow, Move, best_order
+from cluster_core.cypher.planner.optimizer import Follow, Move, best_order, guarantees_after
 from cluster_core.cypher.planner.pattern_state import Supply
 from cluster_core.cypher.planner.variable_length import VariableLengthPlanner
 from cluster_core.cypher.runtime.context import BATCH
@@ -58,8 +58,7 @@ class GraphPlanner(VariableLengthPlanner):
             self._filter(self._take_ready(), builder, builder.rows)  # even if nothing matches
         if self.anchor is None and self._count_in_store():
             return self.supply
-        estimates = builder.statement.estimates
-        moves = best_order(self.pattern, estimates, builder.rows, seeks=merging, anchor=self.anchor)
+        given, moves = builder.guarantees, self._best_order(self.anchor, seeks=merging)
         assert moves or self.anchor is None
         if self.leader is not None:
             moves = self._order_for_page(moves)
@@ -80,12 +79,19 @@ class GraphPlanner(VariableLengthPlanner):
                 self._follow(move.what, last=move is moves[-1])
             self.unbound -= move.binds
             self._settle(move.rows)
+            builder.guarantees = given = guarantees_after(move, given)
         self._filter(self.pending, builder)
         if self.error_slot is not None:
             builder.add(
                 "Filter", "deferred errors", partial(PatternFilter, [], self.error_slot, True)
             )
         return self.supply
+
+    def _best_order(self, anchor: int | None, *, seeks: bool) -> list[Move]:
+        statement, rows, given = self.builder.statement, self.builder.rows, self.builder.guarantees
+        return best_order(
+            self.pattern, statement.estimates, rows, seeks=seeks, anchor=anchor, given=given
+        )
 
     # Pages
 
@@ -94,8 +100,7 @@ class GraphPlanner(VariableLengthPlanner):
         builder, graph, moves = self.builder, self.pattern.graph, cheapest
         is_fixed = graph.hints or moves[0].is_point_read or self.anchor is not None
         if not (is_fixed or self._scans_leader(moves)):
-            estimates = builder.statement.estimates
-            led = best_order(self.pattern, estimates, builder.rows, seeks=False, anchor=self.leader)
+            led = self._best_order(self.leader, seeks=False)
             cost, least = (sum(move.cost for move in order) for order in (led, cheapest))
             is_large = cheapest[-1].rows > _SORTED_ROWS_MAX * builder.rows
             if (link := cheapest[-1].what.link) and link.shortest and len(cheapest[-1].binds) > 1:
@@ -313,6 +318,8 @@ class GraphPlanner(VariableLengthPlanner):
         link = follow.link
         if link.slot not in self.unbound:
             self._ends(follow)
+        elif follow.lists_ends:
+            self._reachable_ends(follow)
         elif link.shortest:
             self._shortest(follow)
         elif link.body is not None:

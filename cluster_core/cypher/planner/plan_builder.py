@@ -16,11 +16,13 @@ from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import Estimates
 from cluster_core.cypher.planner.conditions import Condition
 from cluster_core.cypher.planner.optimizer import Move
+from cluster_core.cypher.planner.regret import Guarantees
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.input_order import InterleavingStage
 from cluster_core.cypher.runtime.operators.deduplication import Deduplicate
 from cluster_core.cypher.runtime.operators.ordered_writes import WriteOrder
-from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage
+from cluster_core.cypher.runtime.operators.rows import Filter, PatternFilter, Project
+from cluster_core.cypher.runtime.operators.updates import Delete, OrderedStage, Write
 from cluster_core.cypher.runtime.pipeline import BatchedSubplan, Operator, Pipeline, Stage, Subplan
 from cluster_core.cypher.values import Kind
 
@@ -31,6 +33,7 @@ _FIRST_HOP_COST: Final = 100
 _HOP_GROWTH: Final = 10
 _HOPS_COUNTED: Final = 3
 _DEDUPLICATED_ROWS_MIN: Final = 32
+_ADDS_NO_ROWS: Final = (Filter, PatternFilter, Project, Write, Delete)
 
 
 @dataclass(slots=True)
@@ -137,6 +140,10 @@ class PlanBuilder:
     """The estimated cardinality at the end of the pipeline."""
     inputs: float = 1.0
     """The estimated number of rows that a subplan runs for, and so aggregates or limits for."""
+    guarantees: Guarantees = field(default_factory=Guarantees)
+    """Those of the rows at the end of the pipeline."""
+    has_one_input: bool = False
+    """Unlike ``inputs``, this is certain."""
     operators: list[Operator] = field(default_factory=list)
     inner: list[Pipeline] = field(default_factory=list)
     """The subplans of the operator that is added next."""
@@ -163,8 +170,10 @@ class PlanBuilder:
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
     ) -> None:
-        variables = self.statement.formatter.named(binds)
+        variables = self.statement.formatter.named(binds := list(binds))
         kind = cast("type[Stage]", stage.func)
+        multiplies = not issubclass(kind, _ADDS_NO_ROWS)
+        self.guarantees = self.guarantees.after(set(binds), multiplies=multiplies)
         if issubclass(kind, OrderedStage):
             stage = partial(stage, order_slot=self.order_slot, write_order=self.write_order)
         self.statement.has_written |= issubclass(kind, OrderedStage | Delete)
@@ -178,6 +187,7 @@ class PlanBuilder:
     def branch(self, *, batched: bool = False) -> PlanBuilder:
         """Start a subplan of the next operator; with ``batched``, a :class:`BatchedSubplan`."""
         builder = PlanBuilder(self.statement, self.rows, max(self.rows, 1.0))
+        builder.guarantees, builder.has_one_input = self.guarantees, self.guarantees.is_single
         builder.order_slot = self.statement.slot() if batched else None
         builder.gets_batches = self.gets_batches and batched
         builder.outer_write_orders, builder.is_lazy = self.write_orders, self.is_lazy

@@ -15,6 +15,7 @@ from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY, LIST_IT
 from cluster_core.cypher.planner.expressions import conjunction, evaluator_of
 from cluster_core.cypher.planner.pattern_state import Supply
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
+from cluster_core.cypher.planner.regret import Guarantees
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.runtime.operators import aggregation, paging, rows, sorting
 from cluster_core.cypher.runtime.operators.identities import Tie
@@ -142,7 +143,10 @@ def _group(projection: Projection, builder: PlanBuilder, supply: Supply) -> None
     details += f" BY {formatter.all_of(key for _, key in projection.values)}" if keys else ""
     builder.rows = math.sqrt(builder.rows * builder.inputs) if keys else builder.inputs
     stage = partial(aggregation.Group, keys, aggregations)
-    builder.add("Aggregate", details, stage, binds=[slot for slot, _ in (*keys, *aggregations)])
+    slots = [slot for slot, _ in (*keys, *aggregations)]
+    builder.add("Aggregate", details, stage, binds=slots)
+    if builder.has_one_input and not keys:
+        builder.guarantees = Guarantees(is_single=True, fixed=frozenset(slots))
 
 
 def _aggregation(call: Call, builder: PlanBuilder, supply: Supply) -> aggregation.Aggregation:

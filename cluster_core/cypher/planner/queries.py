@@ -47,6 +47,7 @@ from cluster_core.cypher.planner.projections import (
     plan_filter,
     plan_projection,
 )
+from cluster_core.cypher.planner.regret import Guarantees
 from cluster_core.cypher.planner.semi_joins import hashed_if_cheaper
 from cluster_core.cypher.planner.sniffing import PlanVariants, Probe
 from cluster_core.cypher.planner.subplans import sharing_key, subplan_of, subplan_of_exists
@@ -194,7 +195,11 @@ def _builder(
     for branch in query.branches if query.writes else ():
         statement.end_uses.update(end_references(branch))
     return PlanBuilder(
-        statement, feeds_writes=query.writes, is_lazy=info.writes_in_transactions > 0
+        statement,
+        guarantees=Guarantees(is_single=True),
+        has_one_input=True,
+        feeds_writes=query.writes,
+        is_lazy=info.writes_in_transactions > 0,
     )
 
 
@@ -355,7 +360,7 @@ def _apply(name: str, inner: PlanBuilder, builder: PlanBuilder, clause: bound_tr
     call = clause if isinstance(clause, bound_tree.CallSubquery) else None
     returns, optional = (bool(call.query.columns), call.optional) if call else (True, True)
     subplan = subplan_of(call.query, inner) if call else inner.subplan()
-    if is_shared := builder.rows > 1 and not slots_read(clause) and is_pure(clause):
+    if is_shared := not (builder.guarantees.is_single or slots_read(clause)) and is_pure(clause):
         key = sharing_key(builder)
         subplan = SharedSubplan(subplan.pipeline, subplan.tag, subplan.together, subplan, key)
     application = calls.Application(subplan, returns, optional)

@@ -17,6 +17,7 @@ from cluster_core.cypher.parser.expressions import (
     Subscript,
 )
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
+from cluster_core.cypher.planner.regret import Guarantees
 from cluster_core.cypher.runtime.paths.repeat import Step
 
 __all__ = ["PlanGraph", "plan_step", "split_body"]
@@ -34,7 +35,7 @@ def plan_step(body: Graph, backwards: bool, builder: PlanBuilder, plan: PlanGrap
     near, far = reversed(ends) if backwards else ends
     relationships = tuple(it.slot for it in links)
     inner = builder.branch()
-    inner.rows = _STEP_ROWS
+    inner.rows, inner.guarantees, inner.has_one_input = _STEP_ROWS, Guarantees(), False
     graph = replace(body, nodes=body.nodes if links else [], declares=body.declares - {near})
     plan(graph, inner, Demand(frozenset((far, *relationships))))
     return Step(inner.operators, near, far, relationships, builder.statement.slot())

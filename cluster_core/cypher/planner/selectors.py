@@ -20,8 +20,9 @@ from cluster_core.cypher.parser.expressions import (
     Selector,
     Slot,
 )
+from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.conditions import Pattern
-from cluster_core.cypher.planner.optimizer import best_order
+from cluster_core.cypher.planner.optimizer import Move, best_order
 from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.planner.repetitions import PlanGraph, plan_step, split_body
 from cluster_core.cypher.runtime.operators.hops import OPPOSITE
@@ -68,7 +69,7 @@ class _SelectionPlanner:
         if backwards := counts[far] < counts[near]:
             near, far = far, near
         is_read = any(far in slots_of(it) for it in graph.link_conditions)
-        closes = near == far or counts[far] <= _FAR_ENDS_MAX or is_read
+        closes = near == far or (counts[far] <= _FAR_ENDS_MAX and self._is_sure(far)) or is_read
         ends = list(dict.fromkeys([near, far] if closes else [near]))
         self.plan(self._graph_of(ends, self._take(set(ends))), builder, Demand(frozenset(ends)))
         self.unbound.difference_update(ends)
@@ -108,12 +109,22 @@ class _SelectionPlanner:
         paths = self.graph.paths
         return Graph(paths=paths, conditions=conditions, declares={it.slot for it in paths})
 
-    def _count(self, end: int) -> float:
-        """Estimate the number of nodes that ``end`` matches. A known one counts as none."""
+    def _lookup(self, end: int) -> list[Move]:
+        """Return the move that finds ``end``, unless it is known."""
         own = [it for it in self.pending if slots_of(it) & self.unbound == {end}]
         pattern = Pattern(self._graph_of([end], own))
-        moves = best_order(pattern, self.builder.statement.estimates, 1.0, seeks=False)
-        return moves[-1].rows if moves else 0.0
+        return best_order(pattern, self.builder.statement.estimates, 1.0, seeks=False)
+
+    def _count(self, end: int) -> float:
+        """Estimate the number of nodes that ``end`` matches. A known one counts as none."""
+        return sum(move.rows for move in self._lookup(end))
+
+    def _is_sure(self, end: int) -> bool:
+        """Return False if a low count of ``end`` may only mean that the graph is still empty."""
+        estimates = self.builder.statement.estimates
+        return all(
+            isinstance(move.what, Find) and move.what.equalities for move in self._lookup(end)
+        ) or all(map(estimates.has_measured_degrees, self.graph.links))
 
     def _take(self, slots: set[int]) -> list[Expression]:
         """Remove and return the pending conditions that read no unbound slot but ``slots``."""

@@ -8,9 +8,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from cluster_core.cypher.binder.bound_tree import Graph, Link
+from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Link
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.logical.analysis import is_volatile
+from cluster_core.cypher.logical.operators import Prefilter
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition
@@ -129,6 +130,23 @@ class VariableLengthPlanner(PatternState):
         self._add(name, follow, partial(Reach, way, excludes_start, length, self.supply.as_set))
 
     # Shortest paths
+
+    def _reachable_ends(self, follow: Follow) -> None:
+        """Bind the far end to a superset of the nodes that a shortest path can end at.
+
+        The search for the paths tests all conditions again, and raises their errors.
+        """
+        link = follow.link
+        each: list[Assignment] = [
+            (slot, Prefilter(condition))
+            for slot, condition in link.each
+            if self.unbound.isdisjoint(slots_of(condition)) and not is_volatile(condition)
+        ]
+        _, most = link.length or (1, 1)
+        wider = Follow(replace(link, length=(0, most), each=each), follow.backwards)
+        way = replace(self._hop_spec(wider), slot=None)
+        self.walked.pop()
+        self._reach(wider, way, False, None, last=False)
 
     def _shortest(self, follow: Follow) -> None:
         """Conditions on the path are part of the search, except the post-filters of a selector."""

@@ -40,8 +40,6 @@ def measure(mode, communities, forms):
 @pytest.mark.parametrize("mode", ["rows", "columns"])
 def test_rows_read_from_a_key_do_not_grow_with_the_graph(mode):
     forms = [form for forms in keyed_families(Random(0)) for form in forms]
-    if mode == "rows":  # only the cache has a shortest-path search to a set of nodes
-        forms = [form for form in forms if "shortest" not in form.text.lower()]
     small, large = (measure(mode, size, forms) for size in (COMMUNITIES, 10 * COMMUNITIES))
     assert sum(small) > len(forms)
     grown = [
