@@ -50,8 +50,9 @@ GRACE_S: Final = 1
 
 ACCEPTED_PER_TURN: Final = 64
 ACCEPT_AGAIN_S: Final = 0.1
+TICK_S: Final = 0.1
+"""As in uvicorn, which counts ticks to renew the Date header."""
 CHECK_TICKS: Final = 10
-"""uvicorn ticks ten times a second."""
 
 
 class EmbeddedServer:
@@ -188,7 +189,7 @@ class EmbeddedServer:
             return
         serving, self._serving = self._serving, None
         await self._stop_accepting()
-        self._server.should_exit = True
+        self._server.exiting.set()
         await serving
         # uvicorn cancels the tasks that outlast the grace period, but does not await them.
         if left := list(self._server.server_state.tasks):
@@ -219,6 +220,7 @@ class _Server(uvicorn.Server):
         self.connections = Connections(self.server_state.connections, places)
         self._connecting: set[asyncio.Task[None]] = set()
         self.prompt: FastPath | None = None
+        self.exiting: Final = asyncio.Event()
 
     def receive_http(self, connections: Connections, state: ServerRegistry) -> BoundedHttp:
         return BoundedHttp(
@@ -262,6 +264,20 @@ class _Server(uvicorn.Server):
         """Close the connections that are still being established."""
         self.connections.abort_arriving()
         await asyncio.gather(*self._connecting, return_exceptions=True)
+
+    async def main_loop(self) -> None:
+        """Tick like uvicorn, but end as soon as ``exiting`` is set."""
+        for counter in itertools.count():
+            await self.on_tick(counter)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(TICK_S):
+                    await self.exiting.wait()
+                    return
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        """Skip uvicorn's grace period, which is at least a tick, if nothing is left to end."""
+        if self.server_state.connections or self.server_state.tasks:
+            await super().shutdown(sockets)
 
     async def on_tick(self, counter: int) -> bool:
         if counter % CHECK_TICKS == 0:
