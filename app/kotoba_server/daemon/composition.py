@@ -87,7 +87,7 @@ async def running(
         wants_keys = is_exposed(bound) and not settings.insecure
         _import_server(
             with_engine=bool(settings.column_cache_bytes or settings.bolt_address),
-            with_api=not mode.is_standalone,
+            is_standalone=mode.is_standalone,
         )
         sign_on, plugins = _single_sign_on(settings), _plugins(settings)
         cluster = _compose(
@@ -140,13 +140,14 @@ async def _load_api_soon(gateway: Gateway) -> None:
 
 
 @cache  # Later servers of a process must not freeze the earlier ones.
-def _import_server(*, with_engine: bool, with_api: bool) -> None:
+def _import_server(*, with_engine: bool, is_standalone: bool) -> None:
     """Import the server's modules. They are never freed, so the garbage collector skips them."""
     gc.disable()
     import_module("cluster_core.cluster")
     import_module("kotoba_server.gateway.main")
-    if with_api:
+    if not is_standalone:
         import_module("kotoba_server.gateway.api")
+        import_module("kotoba_server.peers.outgoing")
     if with_engine:
         # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
         import_module("cluster_core.coordinator.statements.execution.statements")

@@ -19,9 +19,10 @@ import httptools
 import httpx
 
 from kotoba_server.http.connections import HEAD_S_MAX
+from kotoba_server.peers.handshake import port_of
 from kotoba_server.tls import name_in
 
-__all__ = ["SLOW_PEER_S", "ChunkSource", "DuplexTransport", "port_of", "socket_options"]
+__all__ = ["SLOW_PEER_S", "ChunkSource", "DuplexTransport", "socket_options"]
 
 CONNECT_TIMEOUT_S: Final = 1.0
 """Limit for the TCP handshake. The peer's kernel answers it however busy the peer is, so the limit
@@ -49,11 +50,6 @@ def socket_options(user_timeout_ms: int) -> list[SocketOption]:
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         options.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, user_timeout_ms))
     return options
-
-
-def port_of(url: httpx.URL) -> int:
-    """Return the port, which httpx omits when it is the scheme's default."""
-    return url.port or (443 if url.scheme == "https" else 80)
 
 
 class ChunkSource(Protocol):

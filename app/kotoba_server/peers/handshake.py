@@ -1,14 +1,15 @@
 """Wire format of the peer handshake: paths, hello messages and problem documents."""
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-import httpx
 import msgspec
 
 from cluster_core.common.ports import Hello
 from cluster_core.errors import KotobaError, NoNode, error_from_fields
 from cluster_core.topology.membership.handshake import Welcome
-from kotoba_server.peers.duplex import port_of
+
+if TYPE_CHECKING:
+    import httpx
 
 __all__ = [
     "CALL",
@@ -19,6 +20,7 @@ __all__ = [
     "decode_welcome",
     "encode",
     "error_of",
+    "port_of",
     "problem_of",
 ]
 
@@ -37,6 +39,11 @@ decode_welcome = msgspec.msgpack.Decoder(Welcome).decode
 def problem_of(error: KotobaError) -> dict[str, Any]:
     """The problem document (RFC 9457) of ``error``."""
     return {"type": "about:blank", "title": error.title, "status": error.status, **error.fields()}
+
+
+def port_of(url: httpx.URL) -> int:
+    """Return the port, which httpx omits when it is the scheme's default."""
+    return url.port or (443 if url.scheme == "https" else 80)
 
 
 def error_of(response: httpx.Response) -> KotobaError:

@@ -22,9 +22,7 @@ import math
 import secrets
 from collections.abc import Awaitable
 from functools import partial
-from typing import Final
-
-import httpx
+from typing import TYPE_CHECKING, Final
 
 from cluster_core.common.config import RaftConfig
 from cluster_core.common.ports import Hello, Peer, Random, Receiver
@@ -43,11 +41,8 @@ from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome
 from kotoba_server.http.exchange import FastPath
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, ProtocolFactory, Receive, Scope, Send
 from kotoba_server.peers.authentication import PROOF_HEADER, ClusterSecret
-from kotoba_server.peers.calls import Calls
-from kotoba_server.peers.duplex import DuplexTransport, socket_options
-from kotoba_server.peers.handshake import CALL, NODE_HEADER, STREAM, decode_hello, encode
+from kotoba_server.peers.handshake import NODE_HEADER, STREAM, decode_hello, encode
 from kotoba_server.peers.keyring import PeerKeyring
-from kotoba_server.peers.links import Inbound, LinkContext, PeerLink
 from kotoba_server.peers.routes import (
     create_peer_app,
     error_response,
@@ -55,6 +50,10 @@ from kotoba_server.peers.routes import (
     refusal_response,
 )
 from kotoba_server.tls import NodeTls
+
+if TYPE_CHECKING:
+    from kotoba_server.peers.links import Inbound, PeerLink
+    from kotoba_server.peers.outgoing import Outgoing
 
 __all__ = ["HttpTransport"]
 
@@ -102,7 +101,6 @@ class HttpTransport:
         self._random = random
         self._keep_alive_s = KEEP_ALIVE_TICKS * config.tick_ms / 1000
         self._silence_s = config.election_ticks * config.tick_ms / 1000
-        self._socket_options = socket_options(int(self._silence_s * 1000))
         self._receiver: Receiver | None = None
         self._peer_address = peer_address
         self._tls = tls
@@ -115,8 +113,7 @@ class HttpTransport:
         self._links: dict[NodeId, PeerLink] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._ticker: asyncio.Task[None] | None = None
-        self._client: httpx.AsyncClient | None = None
-        self._calls: Calls | None = None
+        self._outgoing: Outgoing | None = None
         self._closed = False
 
     async def bind(self, address: str) -> list[str]:
@@ -185,11 +182,7 @@ class HttpTransport:
             link.send(frame)
 
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
-        try:
-            return await self._rpc_client().post(address, CALL + method, body, timeout=timeout)
-        except (httpx.HTTPError, httpx.InvalidURL) as error:
-            reason = str(error) or type(error).__name__
-            raise Unreachable(f"no response from {address}: {reason}", address=address) from None
+        return await self._to_peers().call(address, method, body, timeout)
 
     async def drain(self) -> None:
         if self._public is not None and self._public is not self._internal:
@@ -210,8 +203,8 @@ class HttpTransport:
             tasks.append(self._ticker)
         tasks += sorted(self._ending, key=lambda task: task.get_name())
         await asyncio.gather(*tasks, return_exceptions=True)
-        if self._client is not None:
-            await self._client.aclose()
+        if self._outgoing is not None:
+            await self._outgoing.close()
         for server in (self._public, self._internal):
             if server is not None:
                 await server.close()
@@ -237,7 +230,7 @@ class HttpTransport:
             if peer in self._links:
                 self._links[peer].move(known.address)
             else:
-                self._links[peer] = PeerLink(peer, known, self._context())
+                self._links[peer] = self._open_link(peer, known)
         if self._ticker is None:
             self._ticker = self.supervisor.start("peer keep-alive", self._tick)
 
@@ -251,40 +244,25 @@ class HttpTransport:
         assert self._hello is not None
         return self._hello
 
-    def _context(self) -> LinkContext:
+    def _open_link(self, peer: NodeId, known: Peer) -> PeerLink:
         assert self._receiver is not None
-        return LinkContext(
+        return self._to_peers().link(
+            peer,
+            known,
             receiver=self._receiver,
-            calls=self._rpc_client(),
-            streams=self._http_client(),
             hello=self._own_hello,
             random=self._random,
-            silence_s=self._silence_s,
-            scheme=self._scheme,
             supervisor=self.supervisor,
         )
 
-    @property
-    def _scheme(self) -> str:
-        return "http" if self._tls is None else "https"
-
-    def _rpc_client(self) -> Calls:
-        client = self._http_client()
-        if self._calls is None:
-            self._calls = Calls(self.keyring, client, self._scheme)
-        return self._calls
-
-    def _http_client(self) -> httpx.AsyncClient:
+    def _to_peers(self) -> Outgoing:
         if self._closed:
             raise Unreachable("this server is stopping")
-        if self._client is None:
-            tls = None if self._tls is None else self._tls.to_peers
-            # trust_env: traffic between servers must not use a proxy from the environment.
-            self._client = httpx.AsyncClient(
-                transport=DuplexTransport(ssl=tls, socket_options=self._socket_options),
-                trust_env=False,
-            )
-        return self._client
+        if self._outgoing is None:
+            from kotoba_server.peers.outgoing import Outgoing
+
+            self._outgoing = Outgoing(self.keyring, self._tls, self._silence_s)
+        return self._outgoing
 
     async def _tick(self) -> None:
         loop = asyncio.get_running_loop()

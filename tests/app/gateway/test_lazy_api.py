@@ -102,6 +102,7 @@ def test_the_modules_of_a_first_statement_import_no_library_that_it_does_not_nee
     unneeded = {
         "cryptography",
         "fastapi",
+        "httpx",
         "jwt",
         "obstore",
         "pyarrow",

@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from kotoba_server.peers.duplex import port_of
+from kotoba_server.peers.handshake import port_of
 
 
 @pytest.mark.parametrize(
