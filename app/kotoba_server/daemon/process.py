@@ -43,8 +43,7 @@ def run_process(
 ) -> None:
     """Prepare this process for a server, and run ``main``. Raises CommandFailed."""
     tls = _tls(settings)
-    if has_folder:
-        _check_data_path(settings.data_path)
+    is_outdated = has_folder and _check_data_path(settings.data_path)
     raise_limit()
     limit_arenas()
     # A restore imports numpy, which would start a thread per core for linear algebra.
@@ -52,7 +51,8 @@ def run_process(
     configure_logs(settings.log_level, settings.log_format)
     if has_folder:
         _close_data_path(settings.data_path)
-        _migrate(settings.data_path)
+        if is_outdated:
+            _migrate(settings.data_path)
         exit_when_lost()
     send_last_traces = _start_traces(settings.node_id)
     try:
@@ -128,9 +128,10 @@ def _migrate(path: Path) -> None:
         raise CommandFailed(f"cannot start: {error}") from None
 
 
-def _check_data_path(path: Path) -> None:
+def _check_data_path(path: Path) -> bool:
+    """Return True if the folder needs a migration. Finding that out opens its store."""
     try:
-        if not needs_migration(path):
+        if not (is_outdated := needs_migration(path)):
             with suppress(StorageDamaged):  # the server repairs or reports it
                 check_folder(path)
     except StorageFailed as error:
@@ -143,6 +144,7 @@ def _check_data_path(path: Path) -> None:
     except OSError as error:
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"--data-dir: cannot write in {path}: {why}", exit_code=2) from None
+    return is_outdated
 
 
 def _close_data_path(path: Path) -> None:

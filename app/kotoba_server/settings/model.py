@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import SecretStr, field_validator, model_validator
-from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
+from pydantic_settings import BaseSettings, NoDecode, PydanticBaseSettingsSource, SettingsConfigDict
 
 from cluster_core.common.config import MEMORY_BYTES_MIN, ClusterConfig, Subject
 from kotoba_server.client_settings import PREFIX, key_in, option_of
@@ -249,6 +249,18 @@ class NodeSettings(CoreSettings, _ProcessSettings):
         frozen=True,
         use_attribute_docstrings=False,  # The bases declare all fields; parsing the source is slow.
     )
+
+    @classmethod
+    def settings_customise_sources(
+        cls,
+        settings_cls: type[BaseSettings],
+        init_settings: PydanticBaseSettingsSource,
+        env_settings: PydanticBaseSettingsSource,
+        dotenv_settings: PydanticBaseSettingsSource,
+        file_secret_settings: PydanticBaseSettingsSource,
+    ) -> tuple[PydanticBaseSettingsSource, ...]:
+        """Leave out the sources of files: each would inspect every field, and find nothing."""
+        return init_settings, env_settings
 
     _split = field_validator(*_LISTS, mode="before")(split_list)
     _resolve_memory = field_validator("memory_bytes_max", mode="wrap")(resolve_percentage)
