@@ -56,10 +56,12 @@ class Child:
         self._process.kill()
         self.wait()
 
-    def detach(self) -> None:
-        """Let the child run on. A thread reaps it, so that it leaves no zombie."""
+    def detach(self) -> Thread:
+        """Let the child run on. Return the thread that reaps it, so that it leaves no zombie."""
         self._close_pipes()
-        Thread(target=self._process.wait, name="kotoba-reaper", daemon=True).start()
+        reaper = Thread(target=self._process.wait, name="kotoba-reaper", daemon=True)
+        reaper.start()
+        return reaper
 
     def _close_pipes(self) -> None:
         self._replies.close()

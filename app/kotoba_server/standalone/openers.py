@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
-from threading import Lock
+from threading import Lock, Thread
 from typing import IO, Any, Final
 
 from cluster_core.common.liveness_file import UNSHARED_LOCKS, clear_unless_live
@@ -24,6 +24,10 @@ __all__ = ["FolderOpener", "MemoryOpener", "OtherSettings"]
 
 _SERVER: Final = "opened_server"
 _POLL_S: Final = 0.01
+_EXIT_S: Final = 5.0
+"""The longest wait for the end of a server that has released its lock."""
+_REAPERS: Final[dict[Path, Thread]] = {}
+"""For each folder, the reaper of the last server that this process has started."""
 _LOG_BYTES_MAX: Final = 4 << 20
 """A longer log is emptied when the next server starts."""
 _LOG_TAIL_BYTES: Final = 2_000
@@ -108,15 +112,19 @@ class FolderOpener:
             yield
 
     def close(self) -> None:
-        """Release the folder. The last opener returns when the server has stopped."""
+        """Release the folder. The last opener returns when the server's process is gone."""
         if self._hold.closed:
             return
-        with self._hold, _os_errors(self._folder.path), suppress(FileNotFoundError):
-            if self._folder.contains("openers", self._hold):
-                with self._folder.mutex():
+        folder = self._folder
+        with self._hold, _os_errors(folder.path), suppress(FileNotFoundError):
+            if folder.contains("openers", self._hold):
+                with folder.mutex():
                     self._hold.close()
-                    while self._folder.is_stopping():
+                    while folder.is_stopping():
                         time.sleep(_POLL_S)
+                    with folder.open("server") as server:
+                        if not is_held(server) and (reaper := _REAPERS.pop(folder.path, None)):
+                            reaper.join(_EXIT_S)
 
     def _attach(self) -> Manifest:
         folder = self._folder
@@ -165,7 +173,7 @@ class FolderOpener:
                 server.close()
                 return _start(child, request, log, logged)
             finally:
-                child.detach()
+                _REAPERS[self._folder.path] = child.detach()
 
     def _refuse_if_live(self) -> None:
         """A free lock means a crash only if the file system shares its locks.

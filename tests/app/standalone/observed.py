@@ -18,3 +18,19 @@ def servers_of(folder):
             if os.readlink(process / "fd/2").startswith(f"{folder}/kotoba-open/server.log"):
                 found.append(int(process.name))
     return found
+
+
+def descendants(pid="self"):
+    """Return the ids of the processes below one, with zombies. Needs Linux."""
+    found = set()
+    for children in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(OSError):
+            found.update(map(int, children.read_text().split()))
+    return found.union(*map(descendants, found))
+
+
+def is_running(pid):
+    """Return False for a zombie too, which only its parent can remove. Needs Linux."""
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    return False

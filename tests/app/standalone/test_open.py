@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from unittest.mock import Mock
@@ -18,11 +19,19 @@ import kotobadb
 from kotoba_client import Client, Forbidden
 from kotoba_client._sync import transport
 from kotoba_server.standalone.folder import SharedFolder
-from tests.app.standalone.observed import servers_of
+from tests.app.standalone.observed import descendants, is_running, servers_of
 from tests.formats.folder import opened, unpack
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+PLUGIN = """
+from kotoba_plugin import function
+
+@function
+def double(number: int) -> int:
+    return 2 * number
+"""
 
 
 def count(db):
@@ -130,6 +139,31 @@ def test_a_killed_server_returns_with_its_settings_and_if_possible_its_ports(tmp
             stranger.setblocking(False)
             with pytest.raises(BlockingIOError):  # it was never sent the key
                 stranger.accept()
+
+
+@pytest.mark.parametrize("is_in_memory", [False, True])
+def test_closing_leaves_no_process_and_no_zombie(tmp_path, monkeypatch, is_in_memory):
+    wait = subprocess.Popen.wait
+
+    def wait_late(process, timeout=None):
+        if process.returncode is None:
+            os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        time.sleep(0.2)
+        return wait(process, timeout)
+
+    monkeypatch.setattr(subprocess.Popen, "wait", wait_late)
+    (plugins := tmp_path / "plugins").mkdir(0o700)
+    (plugins / "lab.py").write_text(PLUGIN)
+    before = descendants()
+    folder = None if is_in_memory else tmp_path / "graph"
+    with kotobadb.open(folder, plugins_dir=plugins) as first:
+        assert first.cypher("RETURN lab.double(2)").value() == 4
+        last = first if is_in_memory else kotobadb.open(folder)
+        started = descendants() - before
+    last.close()
+    assert len(started) > 1
+    assert descendants() == before
+    eventually(lambda: not any(map(is_running, started)), 60, "the end of the plugins' workers")
 
 
 def test_only_a_new_connection_looks_for_the_server(tmp_path, monkeypatch):
