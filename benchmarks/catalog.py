@@ -138,6 +138,10 @@ SUBJECTS: Final = {
         Benchmark(
             "benchmarks.operations.opening", "What does opening a folder cost, beside Ladybug?"
         ),
+        Benchmark(
+            "benchmarks.operations.small_calls",
+            "What does a script pay for a read or a write by key, beside Ladybug?",
+        ),
         Benchmark("benchmarks.operations.disk_space", "How much disk space does each table take?"),
         Benchmark(
             "benchmarks.operations.access_cost",
