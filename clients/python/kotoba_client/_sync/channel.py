@@ -123,10 +123,10 @@ class _Wire:
         self._socket.settimeout(self.wait_s)
         # A server that refuses a large body may respond and close before it has all of it.
         with suppress(ConnectionError, ssl.SSLError):
-            for unsent in map(memoryview, parts):
-                sent = 0
-                while sent < len(unsent):  # sendall would time the whole body
-                    sent += self._socket.send(unsent[sent:])
+            for part in parts:
+                unsent = memoryview(part)
+                while unsent:  # sendall would time the whole body
+                    unsent = unsent[self._socket.send(unsent) :]
         return BufferedReader(_Reader(self), _BUFFER_BYTES)
 
     def receive(self, buffer: memoryview) -> int:
