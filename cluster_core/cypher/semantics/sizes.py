@@ -124,7 +124,7 @@ def _are_numbers(items: list[Datum]) -> bool:
 
 def bounded[T](value: T) -> T:
     """Return ``value``, or raise TooLarge if it is too large or too deeply nested."""
-    if type(value) is not str or _CHARACTER_BYTES_MAX * len(value) > _bytes_max.get():
+    if not isinstance(value, str) or _CHARACTER_BYTES_MAX * len(value) > _bytes_max.get():
         require_room(weight(value) - ITEM_BYTES)
     return value
 

@@ -35,12 +35,13 @@ _READS: Final = lines(r"""
     RETURN n.id, apoc.«label.exists(n, 'Ninth')¦node.labels(n)¦any.property(n, 'text')»
     RETURN n.id, apoc.node.degree«¦.in¦.out»(n«¦, 'UP'¦, 'SELF'»)
     RETURN n.id, apoc.date.format(n.id * 987654, 's', '«yyyy-MM-dd¦EEE HH:mm»'«¦, 'Asia/Tokyo'»)
-    RETURN n.id, «date¦datetime».truncate('«week¦month»', n.at), duration.between(n.at, date('2000'))
+    RETURN n.id, «date¦datetime».truncate('«week¦month»', n.at),
+    … duration.between(n.at, date('2000'))
     RETURN n.id, point.distance(point({x: n.id, y: n.number}), point({x: 0, y: 1}))
     RETURN n.id % 3, «min¦max»(«toUpper(n.text)¦n.at¦apoc.text.lpad(n.text, 9, '.')»)
     RETURN n.id, apoc.cypher.runFirstColumn«Single¦Many»('MATCH (n)-[:UP]->(m) RETURN m.id', {n: n})
-    CALL apoc.when(n.number > 0, 'RETURN n.text AS v', 'MATCH (n)<--(m) RETURN «m.id¦count(m)» AS v',
-    … {n: n}) YIELD value RETURN n.id, value.v
+    CALL apoc.when(n.number > 0, 'RETURN n.text AS v', 'MATCH (n)<--(m) RETURN «m.id¦count(m)»
+    … AS v', {n: n}) YIELD value RETURN n.id, value.v
     CALL apoc.path.expandConfig(n, {relationshipFilter: '«UP>¦UP¦<UP|SELF»', maxLevel: 2})
     … YIELD path RETURN n.id, [m IN nodes(path) | m.id]
     MATCH p = ANY SHORTEST (n) ((x)-[:UP]->(y) WHERE x.number <> y.number)«*¦+» (m:Item)

@@ -175,7 +175,7 @@ def _sort_multi(
         name = field.removeprefix("^")
         values = [entries_of(it).get(name) for it in ordered]
         meter.charge(_SORT_WORK * weight(values) // ITEM_BYTES)
-        keys = values
+        keys: _List = values
         if sort_key_for(values) is not None:
             keys = [() if value is None else sort_key(value) for value in values]
         places = sorted(range(len(keys)), key=keys.__getitem__, reverse=name == field)

@@ -6,7 +6,7 @@ Programs store these hashes and use them as keys, so each value is spelled exact
 import hashlib
 from collections.abc import Iterable, Iterator
 from functools import cache, partial
-from typing import Final
+from typing import Any, Final
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.functions.apoc.declaration import apoc, entries_of, reading_all
@@ -25,7 +25,7 @@ _EVERYTHING: Final = FingerprintScope({"strategy": "EAGER"})
 
 
 @cache
-def _empty(algorithm: str) -> hashlib._Hash:
+def _empty(algorithm: str) -> Any:
     return hashlib.new(algorithm, usedforsecurity=False)
 
 
@@ -35,7 +35,7 @@ def _digest(algorithm: str, meter: Meter, texts: Iterable[str]) -> str:
         if len(text) >= _BYTES_PER_US:
             meter.charge(len(text) // _BYTES_PER_US)
         state.update(text.encode(errors="replace"))
-    return state.hexdigest()
+    return str(state.hexdigest())
 
 
 def _in_java_order(names: Iterable[str]) -> list[str]:
