@@ -35,7 +35,7 @@ from cluster_core.cypher.values import kind_of
 
 __all__ = ["SelectPaths"]
 
-_PRUNED_WIDTH_MIN: Final = 32
+_PRUNED_WIDTH_MIN: Final = 8
 _PRUNED_LENGTHS: Final = 8
 _PRUNED_ROWS_MAX: Final = 8
 """Further rows with the same near end are served better by the state graph that they share."""
