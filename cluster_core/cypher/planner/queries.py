@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import starmap
+from itertools import chain, starmap
 from typing import Any, Final, assert_never
 
 from cluster_core.cypher.binder import bound_tree
@@ -24,6 +24,7 @@ from cluster_core.cypher.logical.dependencies import Dependencies
 from cluster_core.cypher.logical.explain_text import ExplainFormatter
 from cluster_core.cypher.logical.fragments import Split
 from cluster_core.cypher.logical.key_reads import KeyReads
+from cluster_core.cypher.logical.node_usage import WITH_NODES
 from cluster_core.cypher.logical.operators import Deduplicate
 from cluster_core.cypher.parser.clauses import Change, SetLabels
 from cluster_core.cypher.parser.expressions import (
@@ -32,6 +33,7 @@ from cluster_core.cypher.parser.expressions import (
     Expression,
     ListOf,
     MapOf,
+    Slot,
 )
 from cluster_core.cypher.planner.access_paths import Find
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
@@ -568,16 +570,20 @@ def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
 
 def _call_options(
     call: bound_tree.CallProcedure, builder: PlanBuilder, *, is_buffered: bool
-) -> dict[str, bool]:
+) -> dict[str, Any]:
     """``is_buffered`` is True if no operator gets an output before all calls have ended."""
     procedure, statement = call.procedure, builder.statement
+    items = (it.items if isinstance(it, ListOf) else [it] for it in call.arguments)
+    given = (it.index for it in chain(*items) if isinstance(it, Slot) and procedure.loads_arguments)
+    slots = [slot for slot in given if statement.kinds[slot] & WITH_NODES]
     if procedure.writes:
         pairs = zip(call.arguments, procedure.takes.values(), strict=False)
         is_stable = all(starmap(statement.dependencies.is_stable, pairs))
-        return {"has_stable_arguments": is_stable, "is_buffered": is_buffered}
-    may_run_ahead = not (builder.is_lazy or statement.call_loops)
-    is_stable = may_run_ahead and not any(map(is_volatile, call.arguments))
-    return {"has_stable_arguments": is_stable, "may_run_ahead": may_run_ahead}
+        return {"has_stable_arguments": is_stable, "is_buffered": is_buffered, "preloaded": slots}
+    if builder.is_lazy or statement.call_loops:
+        return {}
+    is_stable = not any(map(is_volatile, call.arguments))
+    return {"has_stable_arguments": is_stable, "may_run_ahead": True, "preloaded": slots}
 
 
 def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:

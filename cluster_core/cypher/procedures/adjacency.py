@@ -27,6 +27,11 @@ class Adjacent(NamedTuple):
     type: str
     outward: bool
 
+    @property
+    def key(self) -> bytes:
+        """Identifies the relationship. Its id is unique only together with that of its source."""
+        return self.edge + (self.near if self.outward else self.far)
+
     def relationship(self, store: Store) -> Relationship:
         source, target = (self.near, self.far) if self.outward else (self.far, self.near)
         return store.relationship(self.edge, self.type, store.node(source), store.node(target))

@@ -11,7 +11,7 @@ from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.semantics.property_values import are_short, stored
 from cluster_core.cypher.semantics.sizes import weight
 from cluster_core.cypher.store import Of
-from cluster_core.cypher.values import Datum, Element, Kind, kind_of
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.values import Value
@@ -27,6 +27,7 @@ __all__ = [
 ]
 
 _ELEMENTS_AT_A_TIME: Final = 1_000
+_FLAG: Final = Kind.BOOLEAN | Kind.NUMBER | Kind.STRING
 _DECIMAL: Final = re.compile(r"[-+]?[0-9]{1,19}(\.[0-9]*)?")
 
 
@@ -61,6 +62,8 @@ def option(config: Mapping[str, Datum] | None, name: str, kind: Kind, default: D
 def integer_option(config: Mapping[str, Datum] | None, name: str, default: int) -> int:
     """Return an option as APOC reads an integer: a number, or one in a string, is truncated."""
     value = (config or {}).get(name)
+    if value is None or type(value) is int:
+        return default if value is None else value
     if type(value) is str and _DECIMAL.fullmatch(value):
         value = float(value)
     return int(option({name: coerced(value, Kind.INTEGER)}, name, Kind.INTEGER, default))
@@ -68,7 +71,7 @@ def integer_option(config: Mapping[str, Datum] | None, name: str, default: int) 
 
 def flag_option(config: Mapping[str, Datum] | None, name: str, default: bool) -> bool:
     """Return an option as APOC reads a boolean, which may be a number or a string."""
-    return to_boolean(option(config, name, Kind.BOOLEAN | Kind.NUMBER | Kind.STRING, default))
+    return to_boolean(option(config, name, _FLAG, default))
 
 
 def _is_whole(value: Datum) -> bool:
@@ -91,6 +94,10 @@ async def elements_of(call: Invocation, of: Of, given: Datum) -> list[Datum]:
 
     Nulls are skipped. An id without an element is an error.
     """
+    if given is None:
+        return []
+    if type(given) is (Node if of == "nodes" else Relationship) and given.properties is not None:
+        return [given]
     listed = given if type(given) is list else [given]
     items = [coerced(it, Kind.INTEGER) if _is_whole(it) else it for it in listed if it is not None]
     found: list[Element] = []

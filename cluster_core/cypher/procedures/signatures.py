@@ -104,6 +104,11 @@ class Invocation(Protocol):
         ...
 
     @property
+    def shared(self) -> dict[type, Any]:
+        """The objects that :attr:`Procedure.ahead` leaves for the calls of its batch, by class."""
+        ...
+
+    @property
     def searched(self) -> Traffic:
         """Counts the answers to sharded searches, for ``PROFILE``."""
         ...
@@ -178,7 +183,8 @@ class Procedure:
     """For a function: takes an :class:`Invocation` and rows of arguments, and yields their values
     in pages."""
     ahead: Callable[[Invocation, Calls], Awaitable[list[Output | None]]] | None = None
-    """Returns the output of each of a batch of calls, or None for one that may not be confined."""
+    """Gets a batch of calls that only read. Returns the outputs of the first ones, or None for
+    those that are left to the body."""
     is_confined: bool = False
     """A call has no effect outside its statement, so it may run ahead of the later clauses."""
     loads_arguments: bool = False
@@ -326,6 +332,7 @@ def batch_function(
     values: Callable[[Invocation, Calls], Awaitable[list[Datum]]],
     description: str,
     *defaults: Datum,
+    **options: Any,
 ) -> Procedure:
     """Declare a function that computes its ``values`` for a batch of calls at once."""
 
@@ -335,7 +342,8 @@ def batch_function(
     async def pages(call: Invocation, calls: Calls) -> AsyncGenerator[list[Datum]]:
         yield await values(call, calls)
 
-    return built_in(name, takes, {"value": gives}, body, description, *defaults, batch_body=pages)
+    options["batch_body"] = pages
+    return built_in(name, takes, {"value": gives}, body, description, *defaults, **options)
 
 
 def graph_scan_cost(nodes: float, relationships: float) -> float:

@@ -137,7 +137,8 @@ def weight(value: Datum) -> int:
     kind = type(value)
     if kind not in _NESTING:
         return ITEM_BYTES + text_bytes(value) if kind in _TEXTS else ITEM_BYTES
-    if kind is not Path and (small := _small_weight(value, _SMALL_DEPTH_MAX)):
+    path_bytes = ITEM_BYTES * (1 + len(value)) if kind is Path else 0
+    if small := path_bytes or _small_weight(value, _SMALL_DEPTH_MAX):
         require_room(small)
         return small
     total, level, kinds = ITEM_BYTES, [value], {kind}

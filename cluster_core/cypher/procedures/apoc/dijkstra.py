@@ -26,24 +26,35 @@ _PREFETCHED: Final = 64
 """The top of the heap, whose relationships are read along with those that are needed."""
 
 _Lists = dict[EntityId, list[tuple[Adjacent, Datum]]]
+_Weights = dict[bytes, float | None]
 
 
-async def _weighted_hops(call: Invocation, nodes: set[EntityId], sides: Sides, key: str) -> _Lists:
+async def _weighted_hops(
+    call: Invocation, nodes: set[EntityId], sides: Sides, key: str, weights: _Weights
+) -> _Lists:
+    """``weights`` keeps those that are read, since a search may follow both directions."""
     lists: _Lists = {node: [] for node in nodes}
     async with aclosing(hops_from(call, sorted(nodes), sides)) as pages:
         async for page in pages:
             call.keep(ELEMENT_BYTES * len(page))
-            await call.load(relationships := [hop.relationship(call.store) for hop in page])
-            for hop, relationship in zip(page, relationships, strict=True):
+            unread = {
+                hop.key: hop.relationship(call.store) for hop in page if hop.key not in weights
+            }
+            await call.load(unread.values())
+            for name, relationship in unread.items():
                 value = relationship.current_properties().get(key)
-                lists[hop.near].append((hop, None if value is None else _number(value)))
+                weights[name] = None if value is None else _number(value)
+            for hop in page:
+                lists[hop.near].append((hop, weights[hop.key]))
     return lists
 
 
 def _number(value: Datum) -> float:
     """Convert a number, or one in a string. Any other value becomes an invalid weight."""
+    if type(value) is int or type(value) is float:
+        return float(value)
     with suppress(ValueError):
-        return float(value) if type(value) in (int, float, str) else -inf
+        return float(value) if type(value) is str else -inf
     return -inf
 
 
@@ -54,6 +65,7 @@ async def _dijkstra(call: Invocation, start: Datum, end: Datum, *options: Datum)
     if start is None or end is None:
         return
     lists: _Lists = {}
+    weights: _Weights = {}
     visits, order = Counter[EntityId](), count()
     heap = [(0.0, next(order), 0.0, Branch.start(start.id))]
     while heap and visits[end.id] < wanted:
@@ -68,7 +80,7 @@ async def _dijkstra(call: Invocation, start: Datum, end: Datum, *options: Datum)
         if node not in lists:
             upcoming = {entry[-1].hop.far for entry in heap[:_PREFETCHED]}
             unread = {it for it in (node, *upcoming) if it not in lists and it != end.id}
-            lists |= await _weighted_hops(call, unread, sides, key)
+            lists |= await _weighted_hops(call, unread, sides, key, weights)
         on_path = {it.hop.far for it in branch.backwards()} if wanted > 1 else set()
         await call.spend(len(on_path) // 4)
         for hop, stored in lists[node]:

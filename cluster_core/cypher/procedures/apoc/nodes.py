@@ -15,6 +15,7 @@ import numpy as np
 
 from cluster_core.columns.reads.traversal import Traversal
 from cluster_core.common.types import EntityId
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions.apoc.declaration import items_of
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, adjacent
 from cluster_core.cypher.procedures.apoc.path_filters import Term, filter_terms, relationship_filter
@@ -22,6 +23,7 @@ from cluster_core.cypher.procedures.arguments import elements_of, flag_option, p
 from cluster_core.cypher.procedures.signatures import (
     Calls,
     Invocation,
+    Output,
     Pages,
     Procedure,
     Records,
@@ -31,6 +33,7 @@ from cluster_core.cypher.procedures.signatures import (
 from cluster_core.cypher.semantics.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of
 from cluster_core.cypher.values import Datum, Kind, Node
+from cluster_core.errors import TooLarge
 
 __all__ = ["FUNCTIONS", "TABLE"]
 
@@ -175,6 +178,16 @@ async def _get(of: Of, call: Invocation, given: Datum) -> Records:
     return zip(await elements_of(call, of, given))
 
 
+async def _get_ahead(of: Of, call: Invocation, calls: Calls) -> list[Output | None]:
+    """Look up the ids of the calls that have just one."""
+    ids = {index: given for index, (given,) in enumerate(calls) if type(given) in (int, str)}
+    try:
+        found = dict(zip(ids, await elements_of(call, of, list(ids.values())), strict=True))
+    except CypherError, TooLarge:  # raised again if a call fails alone
+        return []
+    return [[[found[index]]] if index in found else None for index in range(len(calls))]
+
+
 async def _cover(call: Invocation, nodes: Datum) -> Pages:
     ids = dict.fromkeys(node.id for node in await elements_of(call, "nodes", nodes))
     call.keep(ELEMENT_BYTES * len(ids))
@@ -253,6 +266,7 @@ TABLE: Final = (
         {"node": Kind.NODE},
         partial(_get, "nodes"),
         "Finds nodes by id.",
+        ahead=partial(_get_ahead, "nodes"),
         loads_arguments=True,
     ),
     built_in(
@@ -261,6 +275,7 @@ TABLE: Final = (
         _REL,
         partial(_get, "edges"),
         "Finds relationships by id.",
+        ahead=partial(_get_ahead, "edges"),
         loads_arguments=True,
     ),
     built_in("apoc.algo.cover", _NODES, _REL, _cover, "Lists the relationships among the nodes."),

@@ -6,7 +6,8 @@ node and its depth.
 
 import re
 from collections.abc import Collection, Mapping
-from itertools import chain
+from functools import lru_cache
+from itertools import chain, repeat
 from typing import Final, Literal, TypeAlias
 
 from cluster_core.common.types import EntityId
@@ -42,6 +43,7 @@ Before ``minLevel``, only a rejected node ends a path.
 """
 
 _FILTER_CHARACTERS_MAX: Final = 10_000
+_PARSED_MAX: Final = 32
 _LABEL_SEPARATOR: Final = re.compile(r"(?<!\\):")
 
 
@@ -59,6 +61,7 @@ def filter_terms(text: str) -> list[Term]:
     ]
 
 
+@lru_cache(_PARSED_MAX)
 def relationship_filter(text: str) -> Sides:
     """Group the terms of a filter by direction."""
     names: dict[Direction, set[str]] = {"out": set(), "in": set()}
@@ -83,8 +86,11 @@ class _LabelFilter:
         self.has_ends = bool(self._terms["/"] or self._terms[">"])
 
     def verdict(self, labels: Collection[str], otherwise: _Verdict) -> _Verdict:
+        if not self.size:
+            return otherwise
+
         def has(sign: str) -> bool:
-            return any(wanted.issubset(labels) for wanted in self._terms[sign])
+            return any(map(frozenset.issubset, self._terms[sign], repeat(labels)))
 
         if has("-"):
             return "reject"
@@ -93,6 +99,9 @@ class _LabelFilter:
         if has(">"):
             return "include"
         return "reject" if self._terms["+"] and not has("+") else otherwise
+
+
+_label_filter: Final = lru_cache(_PARSED_MAX)(_LabelFilter)
 
 
 class PathFilters:
@@ -109,7 +118,7 @@ class PathFilters:
         if sequence != [""]:
             labels, types = sequence[skipped::2] or [""], sequence[1 - skipped :: 2] or [""]
         self.steps = list(map(relationship_filter, types))
-        self._labels = list(map(_LabelFilter, labels))
+        self._labels = list(map(_label_filter, labels))
         self.label_terms = max(it.size for it in self._labels)
         self._allowed: _Verdict = "pass" if any(it.has_ends for it in self._labels) else "include"
         self._filters_start = flag_option(config, "filterStartNode", False)
@@ -120,6 +129,9 @@ class PathFilters:
 
     async def find_listed(self, call: Invocation) -> None:
         for names in _NODE_OPTIONS:
+            if self._config.keys().isdisjoint(names):
+                self.listed.append(set())
+                continue
             current, *older = [
                 await elements_of(call, "nodes", self._config.get(it)) for it in names
             ]

@@ -19,7 +19,7 @@ from cluster_core.columns.reads.view import GraphView
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES, Adjacent, adjacent
-from cluster_core.cypher.procedures.apoc.traversal import Traverser
+from cluster_core.cypher.procedures.apoc.traversal import Neighborhood, Traverser, paths_of
 from cluster_core.cypher.procedures.arguments import (
     elements_of,
     flag_option,
@@ -27,8 +27,10 @@ from cluster_core.cypher.procedures.arguments import (
     present,
 )
 from cluster_core.cypher.procedures.signatures import (
+    Calls,
     Invocation,
     NodeColumns,
+    Output,
     Pages,
     Records,
     built_in,
@@ -56,6 +58,8 @@ class _Search:
         await self._filters.find_listed(self._call)
         starts = [node.id for node in await elements_of(self._call, "nodes", start)]
         if starts and self._left and self._filters.max_level >= -1:
+            if self._left < 0 and Neighborhood in self._call.shared:
+                await self._traverser.neighborhood.read(self._filters)
             async with aclosing(self._from(starts)) as pages:
                 async for page in pages:
                     self._needs_row = False
@@ -66,6 +70,8 @@ class _Search:
     def _from(self, starts: list[EntityId]) -> Pages:
         view, has_one_step = self._call.view, len(self._filters.steps) == 1
         if view is None or self._with_paths or not (self._traverser.is_by_level and has_one_step):
+            return self._on_store(starts)
+        if self._traverser.neighborhood.covers(starts, self._filters):
             return self._on_store(starts)
         if not view.generation.numbers_of(starts).all():  # a virtual node has no number
             return self._on_store(starts)
@@ -115,10 +121,8 @@ class _Search:
             async for page in pages:
                 found = page[: self._left] if self._left > 0 else page
                 self._left -= len(found)
-                yield (
-                    [it.path(call) if self._with_paths else call.store.node(it.hop.far)]
-                    for it in found
-                )
+                nodes = (call.store.node(it.hop.far) for it in found)
+                yield zip(paths_of(call, found) if self._with_paths else nodes)
                 if not self._left:
                     return
 
@@ -191,10 +195,18 @@ async def _neighbors(
             yield page
 
 
+async def _share_reads(call: Invocation, calls: Calls) -> list[Output | None]:
+    if call.view is not None:
+        starts = {start.id: None for start, *_ in calls if type(start) is Node}
+        call.shared[Neighborhood] = Neighborhood(call, starts)
+    return []
+
+
+_searching: Final = partial(built_in, ahead=_share_reads, loads_arguments=True)
 _CONFIGURED: Final = {"startNode": Kind.ANY, "config": Kind.MAP}
 
 TABLE: Final = (
-    built_in(
+    _searching(
         "apoc.algo.allSimplePaths",
         {
             **dict.fromkeys(("startNode", "endNode"), Kind.NODE),
@@ -205,7 +217,7 @@ TABLE: Final = (
         _simple_paths,
         "Lists the paths between two nodes that repeat no node, up to `maxNodes` relationships.",
     ),
-    built_in(
+    _searching(
         "apoc.path.expand",
         {
             "startNode": Kind.ANY,
@@ -216,21 +228,21 @@ TABLE: Final = (
         _expand,
         "Lists the paths from the start that repeat no relationship, shortest first.",
     ),
-    built_in(
+    _searching(
         "apoc.path.expandConfig",
         _CONFIGURED,
         {"path": Kind.PATH},
         _expand_config,
         "Lists the paths from the start that the options allow.",
     ),
-    built_in(
+    _searching(
         "apoc.path.spanningTree",
         _CONFIGURED,
         {"path": Kind.PATH},
         partial(_subgraph, with_paths=True),
         "Lists one path to each node that can be reached from the start.",
     ),
-    built_in(
+    _searching(
         "apoc.path.subgraphNodes",
         _CONFIGURED,
         {"node": Kind.NODE},
@@ -238,7 +250,7 @@ TABLE: Final = (
         "Lists the nodes that can be reached from the start, nearest first.",
         traverses=True,
     ),
-    built_in(
+    _searching(
         "apoc.path.subgraphAll",
         _CONFIGURED,
         {"nodes": Kind.LIST, "relationships": Kind.LIST},
@@ -247,7 +259,7 @@ TABLE: Final = (
         traverses=True,
     ),
     *(
-        built_in(
+        _searching(
             f"apoc.neighbors.{name}",
             {"node": Kind.NODE, "relTypes": Kind.STRING, "distance": Kind.INTEGER},
             {"node": Kind.NODE},

@@ -135,5 +135,6 @@ TABLE: Final = (
         "Moves the labels, properties and relationships of nodes to the first, and deletes them.",
         {},
         writes=True,
+        loads_arguments=True,
     ),
 )

@@ -199,6 +199,7 @@ TABLE: Final = (
         _clone,
         "Copies nodes, and optionally their relationships.",
         *(False, []),
+        loads_arguments=True,
         writes=True,
     ),
     built_in(
@@ -208,6 +209,7 @@ TABLE: Final = (
         _clone_subgraph,
         "Copies nodes, with the given relationships or else all between them.",
         *([], {}),
+        loads_arguments=True,
         writes=True,
     ),
     built_in(
@@ -227,6 +229,7 @@ TABLE: Final = (
             partial(_redirect, part),
             f"Replaces a relationship by one with another {part.rstrip('_')}.",
             *([{}] if "config" in takes else []),
+            loads_arguments=True,
             writes=True,
         )
         for name, takes, part in (

@@ -11,7 +11,14 @@ from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures.arguments import option, present, strings
 from cluster_core.cypher.procedures.census import sampled
 from cluster_core.cypher.procedures.indexes import constraint_type
-from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
+from cluster_core.cypher.procedures.signatures import (
+    Calls,
+    Invocation,
+    Pages,
+    Records,
+    batch_function,
+    built_in,
+)
 from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.schema.index_creation import declare
 from cluster_core.cypher.semantics.comparison import equivalence_key
@@ -95,17 +102,22 @@ async def _distinct(call: Invocation, label: Datum, key: Datum) -> Records:
     return [[list(values.values())]]
 
 
-async def _exists(
-    for_relationships: bool, constraint: bool, call: Invocation, label: Datum, keys: Datum
-) -> Records:
+async def _exist(
+    for_relationships: bool, constraint: bool, call: Invocation, calls: Calls
+) -> list[Datum]:
     """A unique key counts as an index too."""
-    wanted = for_relationships, tuple(strings(keys, "propertyName"))
-    found = (
-        index.is_constraint if constraint else index.unique or not index.is_constraint
+    declared = {
+        (label, index.properties)
         for index in await call.store.indexes()
-        if label in index.labels and (index.for_relationships, index.properties) == wanted
-    )
-    return [[any(found)]]
+        if index.for_relationships == for_relationships
+        and (index.is_constraint if constraint else index.unique or not index.is_constraint)
+        for label in index.labels
+    }
+    found = []
+    for label, keys in calls:
+        found.append((label, tuple(strings(keys, "propertyName"))) in declared)
+        await call.spend(2 + len(keys or ()) // 8)
+    return found
 
 
 def _asserted(given: Datum, *, unique: bool) -> list[Index]:
@@ -171,11 +183,11 @@ async def _assert(call: Invocation, indexes: Datum, constraints: Datum, drops: D
 
 
 FUNCTIONS: Final = tuple(
-    built_in(
+    batch_function(
         f"apoc.schema.{element}.{noun}Exists",
         {argument: Kind.STRING, "propertyName": Kind.LIST},
-        {"value": Kind.BOOLEAN},
-        partial(_exists, element == "relationship", noun == "constraint"),
+        Kind.BOOLEAN,
+        partial(_exist, element == "relationship", noun == "constraint"),
         f"Tests whether {element}s have {article} {noun} on exactly these properties.",
         also_needs=[f"show_{noun}"],
     )

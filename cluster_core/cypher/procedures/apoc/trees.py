@@ -132,6 +132,7 @@ TABLE: Final = tuple(
         partial(_to_tree, is_directed=is_directed),
         f"Turns paths into nested maps, in the direction of {direction}.",
         *(True, {}),
+        loads_arguments=True,
     )
     for name, is_directed, direction in (
         ("apoc.convert.toTree", False, "the paths"),

@@ -52,6 +52,7 @@ TABLE: Final = tuple(
         partial(_expire, from_now=name == "expireIn"),
         f"Sets the label TTL, and the property ttl to {when}, for an expiry policy.",
         writes=True,
+        loads_arguments=True,
     )
     for name, argument, when in (
         ("expire", "time", "a time since 1970"),

@@ -10,8 +10,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import chain, zip_longest
-from types import AsyncGeneratorType
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from cluster_core.columns.reads.overlay import OverlayView
 from cluster_core.columns.shard import Traffic
@@ -32,6 +31,7 @@ from cluster_core.cypher.runtime.context import (
     ResourceUsage,
     Row,
     Rows,
+    elements_in,
 )
 from cluster_core.cypher.runtime.expressions.evaluators import (
     KERNEL_ROWS_MIN,
@@ -44,7 +44,7 @@ from cluster_core.cypher.runtime.vectors import Nodes, Numbers, Objects, Vector
 from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.statements import Program, Table
 from cluster_core.cypher.store import Assignment, Intent, Store, blind
-from cluster_core.cypher.values import KINDS, Datum, Kind, kind_of
+from cluster_core.cypher.values import KINDS, Datum, Kind, Path, kind_of
 from cluster_core.errors import TooLarge
 
 __all__ = [
@@ -106,11 +106,15 @@ async def _calls_for(
     calls: Calls = list(zip(*columns, strict=True)) or [()] * len(batch)
     typed = zip(columns, procedure.takes.values(), strict=False)
     mistyped = [it for it, kind in typed if not _classes_of(kind).issuperset(map(type, it))]
-    values = list(chain.from_iterable(columns if procedure.loads_arguments else mistyped))
-    if procedure.loads_arguments:
-        values += chain(*(it for it in values if type(it) is list and len(it) <= _LOADED_ITEMS_MAX))
-    await run.load(values)
+    await run.load(chain.from_iterable(mistyped))
     return [await _coerced(run, procedure, it) for it in calls] if mistyped else calls
+
+
+def _few_elements_in(values: list[Datum]) -> list[Datum]:
+    """Return ``values``, with the contents of their short lists and of all short paths."""
+    values += chain(*(it for it in values if type(it) is list and len(it) <= _LOADED_ITEMS_MAX))
+    paths = [it for it in values if type(it) is Path and len(it.nodes) <= _LOADED_ITEMS_MAX]
+    return [*values, *chain.from_iterable(map(elements_in, paths))]
 
 
 async def _prefetch(store: Store, procedure: Procedure, calls: Calls) -> dict[int, Datum]:
@@ -151,6 +155,7 @@ class ProcedureInvocation:
         self.view, self.meter = None if isinstance(run.view, OverlayView) else run.view, run
         self.yielded, self._assignment = yielded, assignment
         self.kept_bytes = 0
+        self.shared: dict[type, Any] = {}
 
     @property
     def intent(self) -> Intent:
@@ -217,8 +222,9 @@ class ProcedureInvocation:
     async def run(
         self, program: Program, store: Store, parameters: Mapping[str, Datum], *, stream: bool
     ) -> Table:
-        functions = replace(self.functions, digest_of=store.digest_of)
-        run = self._run
+        run, functions = self._run, self.functions
+        if store.digest_of != functions.digest_of:
+            functions = replace(functions, digest_of=store.digest_of)
         held = 0 if self._procedure.in_transactions else run.kept_bytes + run.passing_bytes
         governor = run.governor.nested(held)  # a batch is a transaction with a limit of its own
         if (usage := store.usage) is not None:
@@ -289,6 +295,8 @@ class ProcedureCall(Stage):
     """The later clauses need the outputs of all rows, and write nothing until they have them."""
     is_buffered: bool = False
     """The later clauses begin only after the last call."""
+    preloaded: Sequence[int] = ()
+    """The slots whose elements the calls would otherwise load one by one."""
     assignment: Assignment = blind
 
     def __post_init__(self) -> None:
@@ -298,8 +306,11 @@ class ProcedureCall(Stage):
 
     async def accept(self, batch: Batch) -> Batches:
         start = partial(ProcedureInvocation, self.run, self.procedure, self._yielded)
+        if len(batch) > 1:
+            await self._preload(batch)
         call, (calls, _) = start(self.assignment), await self._prepared(batch)
         ahead = start()
+        ahead.shared = call.shared
         outputs = _Outputs(self.run, self.yields)
         try:
             ready: list[Output | None] = []
@@ -329,12 +340,15 @@ class ProcedureCall(Stage):
             gathers = self._gathers or ready is not None
             if outputs.rows and (not gathers or outputs.is_full):
                 yield outputs.take()
-            outputs.free()
+                outputs.free()
             output = await self._started(call, row, arguments) if ready is None else ready
-            pages = output if isinstance(output, AsyncGeneratorType) else None
-            argument_bytes = outputs.other_bytes
+            argument_bytes, pages = outputs.other_bytes, None
             try:
-                page = output if pages is None else await in_procedure(anext(pages, None))
+                page: Records | NodeColumns | None
+                if isinstance(output, AsyncGenerator):
+                    page = await in_procedure(anext(pages := output, None))
+                else:
+                    page = output
                 while page is not None:
                     if isinstance(page, NodeColumns):
                         if gathers and not page.values and len(page.nodes) < KERNEL_ROWS_MIN:
@@ -352,12 +366,12 @@ class ProcedureCall(Stage):
                     if outputs.rows and not gathers:
                         yield outputs.take()
                         outputs.free(argument_bytes)
-                    page = pages and await in_procedure(anext(pages, None))
+                    page = None if pages is None else await in_procedure(anext(pages, None))
             finally:
                 if pages is not None:
                     await pages.aclose()
-            if call.kept_bytes:
-                call.release()
+            call.release()
+            outputs.free()
             if not gives:
                 outputs.rows.append(row)
 
@@ -372,7 +386,16 @@ class ProcedureCall(Stage):
         if procedure.admin or procedure.also_needs or procedure.privilege in SCHEMA_CHANGES:
             _require_trusted(call.store.client(), procedure)
         output = procedure.body(call if procedure.takes_invocation else call.store, *arguments)
-        return output if isinstance(output, AsyncGeneratorType) else await in_procedure(output)
+        return output if isinstance(output, AsyncGenerator) else await in_procedure(output)
+
+    async def _preload(self, batch: Batch) -> None:
+        """The loaded objects replace their vector, which would make new ones for each reader."""
+        for slot in self.preloaded:
+            batch.set(slot, Objects(values := batch.column(slot).values()))
+            for some in batched(_few_elements_in(values.copy())):
+                with suppress(TooLarge):  # each call loads its own then
+                    await self.run.load(some)
+                await self.run.spend(len(some) // 4)
 
     async def _prepared(self, batch: Batch) -> tuple[Calls, dict[int, Datum]]:
         """Return the arguments of all rows or of none, and the predicted outputs of some."""

@@ -83,6 +83,24 @@ async def test_a_hub_is_charged_for_its_relationships(server):
     assert pause.call_count >= SIZE
 
 
+@pytest.mark.parametrize(
+    "call",
+    [
+        "path.expand(n, 'R', '+N', 1, 2) YIELD path AS it",
+        "path.expandConfig(n, {sequence: '*,R>,N,<R', maxLevel: 3, bfs: false}) YIELD path AS it",
+        "path.spanningTree(n, {relationshipFilter: 'R>', maxLevel: n.i % 4}) YIELD path AS it",
+        "path.subgraphNodes(n, {relationshipFilter: '>', labelFilter: '-Hub'}) YIELD node AS it",
+        "neighbors.athop(n, ['R>', '<R'][n.i % 2], 2) YIELD node AS it",
+        "nodes.get([n, elementId(n), [n, n]][n.i % 3]) YIELD node AS it",
+    ],
+)
+async def test_calls_that_share_their_reads_find_the_same_in_the_same_order(server, call):
+    text = f"{NODES} CALL apoc.{call} RETURN it"
+    alone = await rows_of(server, f"{text} LIMIT 100000")
+    assert len(alone) > SIZE
+    assert await rows_of(server, text) == alone
+
+
 INNER = {
     "RETURN n.i + $k": True,
     "UNWIND range(1, $k) AS j WITH j, n ORDER BY j DESC RETURN j, n.i AS i": True,
