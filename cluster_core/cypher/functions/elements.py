@@ -72,12 +72,7 @@ TABLE: Final = (
         is_constant_time=True,
     ),
     Function(
-        "keys",
-        (_KEYED,),
-        Kind.LIST,
-        body=lambda it: [*properties_of(it)],
-        reads_records=True,
-        is_constant_time=True,
+        "keys", (_KEYED,), Kind.LIST, body=lambda it: [*properties_of(it)], reads_records=True
     ),
     Function("type", (Kind.RELATIONSHIP,), Kind.STRING, body=lambda it: it.type),
     Function("startNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.source),

@@ -136,7 +136,7 @@ class Function(Signature):
     is_metered: bool = False
     """The body takes a :class:`Meter` before ``takes``. It cannot also need the context."""
     is_constant_time: bool = False
-    """It takes constant time, or that of copying its result, so arguments need not be weighed."""
+    """It takes constant time and builds no large value, so arguments need not be weighed."""
     random: bool = False
     """Two calls in one statement can return different values."""
     is_guard: bool = False

@@ -67,10 +67,14 @@ async def test_small_values_are_counted_without_the_closure():
     assert run.passing_bytes > 100 * 1_000
 
 
-async def test_large_results_meet_the_memory_limit_one_by_one():
+@pytest.mark.parametrize(
+    ("name", "row"),
+    [("apoc.text.repeat", ["a", 100_000]), ("keys", [dict.fromkeys(map(str, range(500)))])],
+)
+async def test_large_results_meet_the_memory_limit_one_by_one(name, row):
     run = context(cypher_memory_bytes_max=1 << 20)
     with pytest.raises(TooLarge, match="too much memory"):
-        await mapped(run, "apoc.text.repeat", [["a", 100_000]] * 1_000)
+        await mapped(run, name, [row] * 1_000)
     assert run.peak_bytes < (1 << 20) + 200_000
 
 
