@@ -200,13 +200,17 @@ class Members:
         self.keys: Final = frozenset(equivalence_keys(items))
         self._partly_null = [it for it in items if type(it) in (list, dict) and not equal(it, it)]
 
+    def compared_with(self, value: Datum) -> list[Datum]:
+        """Return the items that :meth:`has` may compare with ``value`` one by one."""
+        return self._partly_null if type(value) in (list, dict) else []
+
     def has(self, value: Datum) -> bool | None:
         """``IN``, for a value that equals itself."""
         if equivalence_key(value) in self.keys:
             return True
         if None in self.keys:
             return None
-        return is_in(value, self._partly_null) if self._partly_null else False
+        return is_in(value, items) if (items := self.compared_with(value)) else False
 
 
 # Orderability

@@ -249,6 +249,8 @@ def _membership(left: Closure, right: Closure, start: int) -> Closure:
         if type(items) is list and (members := run.members_of(items, is_in)) is not None:
             if type(value) not in _HASHED:
                 run.examine(value)
+                if compared := members.compared_with(value):
+                    run.examine(compared)
             if type(value) in _HASHED or comparison.equal(value, value):
                 return members.has(value)
         (run.handle if type(value) in _HASHED else run.examine)(items)

@@ -77,6 +77,20 @@ async def test_a_large_argument_is_not_traversed_for_each_row(node, test, shared
     assert search.call_count <= 1
 
 
+async def test_a_scalar_is_not_compared_with_the_lists_that_hold_null(node) -> None:
+    statement = "RETURN [i IN range(1, 50) WHERE i IN $shared]"
+    with spy(comparison, "is_in") as search:
+        assert await value_of(node, statement, shared=[7, *([i, None] for i in range(300))]) == [7]
+    assert search.call_count <= 1
+
+
+async def test_a_search_among_lists_that_hold_null_is_charged(node) -> None:
+    statement = "RETURN [i IN range(1, 50) WHERE [-i, 1] IN $shared]"
+    with spy(context.ExecutionContext, "charge") as charge:
+        assert await value_of(node, statement, shared=[[i, None] for i in range(300)]) == []
+    assert sum(call.args[1] for call in charge.mock_calls) >= 50 * 300
+
+
 async def test_join_matches_are_bounded(node: KotobaCluster) -> None:
     for _ in range(3):
         await rows_of(node, "CREATE (:A {k: 1, i: 1, list: range(1, 1000)})")
