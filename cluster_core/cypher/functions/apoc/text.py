@@ -30,6 +30,8 @@ _PAIRS: Final = re.compile(r"(?=([^ ]{2}))")
 _SPACES: Final = re.compile(r"\s+", re.ASCII)
 _CELLS_PER_US: Final = 2_000
 """Of the matrix of an edit distance, in the slowest case: strings of many different letters."""
+_COLUMN_CELLS: Final = 256
+"""Each letter of the longer string also costs as much as so many cells."""
 _SHORT_TEXT: Final = 32
 _FOUND_PER_CHECK: Final = 64
 
@@ -115,8 +117,9 @@ def _levenshtein() -> Any:
 
 
 def _distance(meter: Meter, first: str, second: str) -> int:
-    if work := len(first) * len(second) // _CELLS_PER_US:
-        meter.charge(work)
+    if len(first) > _SHORT_TEXT or len(second) > _SHORT_TEXT:
+        rows, columns = sorted((len(first), len(second)))
+        meter.charge(columns * (rows + _COLUMN_CELLS) // _CELLS_PER_US)
     distance: int = _levenshtein()(first, second)
     return distance
 

@@ -99,7 +99,7 @@ async def test_only_the_retained_values_count_as_memory(server):
     [
         "agg.median(x) OVER range(1, 100000)",
         "text.random(1000000000)",
-        "text.fuzzyMatch(apoc.text.repeat('a', 9000), apoc.text.repeat('b', 9000))",
+        "text.fuzzyMatch(apoc.text.repeat('a', 50000), apoc.text.repeat('b', 50000))",
         "text.jaroWinklerDistance(apoc.text.repeat('a', 300000), apoc.text.repeat('b', 300000))",
     ],
 )

@@ -25,6 +25,7 @@ async def node() -> AsyncIterator[KotobaCluster]:
     [
         ("range(1, 700000) = [1]", "too much data"),
         ("0.5 IN range(1, 700000)", "too much data"),
+        ("apoc.text.distance(left($text, 65), apoc.text.repeat('語', 5000000))", "too much data"),
         ("toStringList(range(1, 100001))", "takes at most 100000 items"),
         ("'a' =~ $text", "may have at most 4096 characters"),
     ],
