@@ -257,7 +257,22 @@ class _Optimizer:
         found, cost = rows * min(walked, ends), rows * (self.costs.scan + ends * self.costs.row)
         if is_last and self._may_bind_end(link):
             return Move(Follow(link, backwards), {link.slot, far}, cost, found, found)
+        # A search may visit the whole graph for each row, although a filter leaves hardly any end.
+        share = ends / estimates.count("nodes", find.labels)
+        spares_little = ends <= walked or estimates.is_selective("nodes", find.labels, share)
+        if spares_little and estimates.has_measured_degrees(link) and self._is_guessed(find, link):
+            return lookup
         return Move(Follow(link, backwards, lists_ends=True), {far}, cost, rows * walked, found)
+
+    def _is_guessed(self, find: Find, link: Link) -> bool:
+        """Return True if an end of ``link`` has a filter other than a label or an equality."""
+        labels = self.pattern.facts[find.slot].labels
+        measured = {*labels.values(), *(fact.condition for fact in find.equalities)}
+        in_pattern = self.declares | {link.left, link.right}
+        return any(
+            condition not in measured and condition.needs & in_pattern == {find.slot}
+            for condition in self.conditions_on.get(find.slot, ())
+        )
 
     def _along(
         self, link: Link, unbound: set[int], rows: float, given: Guarantees

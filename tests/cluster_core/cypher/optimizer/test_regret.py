@@ -5,12 +5,14 @@ from unittest import mock
 
 import pytest
 
+from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.planner.staleness import PlanBasis
 from cluster_core.cypher.prepared import execution
 from tests.cluster_core.cypher.optimizer.forms import family
 from tests.cluster_core.cypher.optimizer.forum import creation, on_forum, try_out
 from tests.cluster_core.cypher.optimizer.record import FILES
-from tests.cluster_core.cypher.town import resample, rows_of, steps_of
+from tests.cluster_core.cypher.town import STORAGES, resample, rows_of, steps_of
+from tests.cluster_core.single_node import single_node
 from tests.oracle.cases import Statement
 from tests.oracle.templates import lines
 
@@ -127,6 +129,19 @@ def superlinear(mode, statements, tiny):
 def test_a_plan_for_a_tiny_graph_is_linear_on_a_large_one(mode, tiny):
     grown = superlinear(mode, list(map(statement_of, TRAPS)), TINY[tiny])
     assert not grown, "\n".join(grown.values())
+
+
+async def test_a_filtered_end_is_looked_up_if_a_search_would_reach_the_whole_graph():
+    hub = "CREATE (h:Hub) WITH h UNWIND range(1, 300) AS i CREATE (h)-[:R]->(:Spoke {i: i})"
+    paths = """PROFILE MATCH (a:Spoke) WHERE a.i <= 20 WITH a SKIP 0
+        MATCH p = shortestPath((a)-[*..6]-(b:Spoke)) WHERE {} RETURN count(p)"""
+    async with single_node(ClusterConfig(partition_count=2, storage=STORAGES["store"])) as server:
+        await rows_of(server, hub)
+        await resample(server)
+        for condition in "b.i >= $last", "toString(b.i) ENDS WITH toString($last)":
+            result = await server.execute_cypher(paths.format(condition), {"last": 300})
+            assert result.rows == [[20]]
+            assert "Reach" not in [step.name for step in steps_of(result.plan)]
 
 
 @pytest.mark.full
