@@ -142,6 +142,17 @@ def test_a_url_may_have_credentials_and_a_prefix(serve, transport):
     ]
 
 
+def test_the_cookie_of_a_load_balancer_returns_to_its_path_until_it_expires(serve, transport):
+    def setting(cookie):
+        return OK.replace(b"OK\r\n", b"OK\r\nSet-Cookie: %s\r\n" % cookie)
+
+    server = serve([setting(b"route=a; Path=/v1"), OK, setting(b"route=; Path=/v1; Max-Age=0"), OK])
+    for path in ("/v1/status", "/livez", "/v1/cypher", "/v1/cypher"):
+        transport.send(server.message(path=path))
+    cookies = [[line for line in head if line.startswith("Cookie")] for head in server.heads]
+    assert cookies == [[], [], ["Cookie: route=a"], []]
+
+
 @pytest.mark.parametrize(
     "url", ["ftp://127.0.0.1", "http://127.0.0.1:port", "http://", "http://[::1"]
 )

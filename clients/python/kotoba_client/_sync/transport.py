@@ -13,11 +13,14 @@ from contextlib import suppress
 from functools import partial
 from http.client import HTTPException, HTTPMessage, HTTPResponse, IncompleteRead
 from time import monotonic
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from kotoba_client._sync.channel import Channel, connect, origin_of
 from kotoba_client._sync.liveness import Liveness
 from kotoba_client.messages import IDLE_MAX, Message
+
+if TYPE_CHECKING:
+    from kotoba_client._sync.cookies import Cookies
 
 __all__ = [
     "NOT_SENT",
@@ -150,6 +153,7 @@ class Transport:
         self._liveness = Liveness(self._probe)
         self._open: set[Channel] = set()
         self._idle = defaultdict[str, deque[Channel]](deque)
+        self._cookies: Cookies | None = None
         self._is_closed = False
 
     def send(self, message: Message) -> Response:
@@ -159,7 +163,7 @@ class Transport:
         channel = self._reusable(message.url) or self._connect(message.url)
         self._open.add(channel)
         try:
-            body = channel.exchange(message)
+            body = self._exchange(channel, message)
         except BaseException as error:
             self._drop(channel)
             if isinstance(error, OSError | HTTPException):
@@ -175,6 +179,15 @@ class Transport:
         self._idle.clear()
         for channel in list(self._open):
             self._drop(channel)
+
+    def _exchange(self, channel: Channel, message: Message) -> HTTPResponse:
+        body = channel.exchange(self._cookies.added_to(message) if self._cookies else message)
+        if "Set-Cookie" in body.headers:
+            from kotoba_client._sync.cookies import Cookies
+
+            self._cookies = self._cookies or Cookies()
+            self._cookies.store(message, body)
+        return body
 
     def _reusable(self, url: str) -> Channel | None:
         with suppress(IndexError):
