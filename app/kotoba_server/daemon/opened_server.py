@@ -37,6 +37,7 @@ __all__ = ["main"]
 _POLL_S: Final = 0.05
 _READY_POLL_S: Final = 0.005
 _READY_S_MAX: Final = 600
+_UPGRADE_S_MAX: Final = 10
 
 
 class _Request(NamedTuple):
@@ -126,6 +127,7 @@ async def _serve(
             stack.callback(spawn(watch.run(stopped)).cancel)
         server = await start_server(stack, settings, mode, query_log, request.preferred)
         await _wait_ready(server.cluster, stopped)
+        await _wait_upgraded(server.cluster)
         manifest = Manifest(request.folder, request.given, values_of(server.settings))
         if watch is not None:
             await give_up_abandoned(server.cluster, watch.folder)
@@ -148,3 +150,16 @@ async def _wait_ready(cluster: KotobaCluster, stopped: asyncio.Event) -> None:
         if stopped.is_set() or is_late or view.storage_state != "ok" or view.fatal_failures:
             raise CannotOpen(f"the server is not ready: {'; '.join(readiness.missing)}")
         await asyncio.sleep(_READY_POLL_S)
+
+
+async def _wait_upgraded(cluster: KotobaCluster) -> None:
+    """Wait for the newest cluster version, which a short script would otherwise never see.
+
+    A folder that cannot be upgraded, as on a full disk, opens with the features that it has.
+    """
+    version = cluster.node.cluster_version
+    newest = version.status().supported_version
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_UPGRADE_S_MAX):
+            while version.current < newest and cluster.observed.storage_state == "ok":  # noqa: ASYNC110
+                await asyncio.sleep(_POLL_S)

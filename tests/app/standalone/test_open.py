@@ -16,6 +16,11 @@ import neo4j
 import pytest
 
 import kotobadb
+from cluster_core.common.versioning.data_format import (
+    FORMAT_AT_START,
+    FORMAT_VERSION,
+    declared_format,
+)
 from kotoba_client import Client, Forbidden
 from kotoba_client._sync import transport
 from kotoba_server.standalone.folder import SharedFolder
@@ -251,6 +256,15 @@ def test_an_older_servers_folder_opens_with_a_warning(tmp_path):
         db = kotobadb.open(unpack("format-10", tmp_path))
     with db:
         assert count(db) > 0
+
+
+def test_a_folder_of_the_previous_release_is_upgraded_before_the_first_statement(tmp_path):
+    with pytest.warns(kotobadb.FormatUpgradeWarning):
+        db = kotobadb.open(unpack(f"format-{FORMAT_AT_START}", tmp_path))
+    with db:
+        upgrade = db.request("GET", "/v1/status")["upgrade"]
+    assert upgrade["cluster_version"] == upgrade["supported_version"]
+    assert declared_format(tmp_path) == FORMAT_VERSION
 
 
 async def test_the_key_guards_an_open_cluster_without_being_stored(tmp_path):
