@@ -78,6 +78,13 @@ def test_a_connection_is_reused_after_each_kind_of_body(serve, transport, stream
     assert [b"".join(it.iter_bytes()) for it in responses] == [b"{}", b"{}", b"", b"{}", b"{}"]
 
 
+@pytest.mark.parametrize("status", [100, 102, 103])
+def test_interim_responses_are_skipped(serve, transport, status):
+    server = serve([b"HTTP/1.1 %d X\r\nLink: </a>\r\n\r\n" % status * 2 + OK, OK])
+    responses = [transport.send(server.message()) for _ in range(2)]
+    assert [(response.status_code, response.text) for response in responses] == [(200, "{}")] * 2
+
+
 def test_a_connection_that_the_server_has_closed_costs_no_attempt(serve, transport):
     server = serve([OK], [OK])
     transport.send(server.message())

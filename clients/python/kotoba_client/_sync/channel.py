@@ -9,6 +9,7 @@ import ssl
 from base64 import b64encode
 from contextlib import suppress
 from functools import lru_cache, partial
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPResponse
 from io import BufferedReader, RawIOBase
 from time import monotonic
@@ -78,7 +79,7 @@ class Channel:
         self._socket = opened
         self._wire = _Wire(url, opened, liveness)
         self._http = HTTPConnection(self._origin.host, self._origin.port)
-        self._http.sock = self._wire
+        self._http.sock, self._http.response_class = self._wire, _FinalResponse
 
     def exchange(self, message: Message) -> HTTPResponse:
         """Return the response, with its body unread. Raises OSError or HTTPException."""
@@ -102,6 +103,16 @@ class Channel:
 
     def close(self) -> None:
         self._socket.close()
+
+
+class _FinalResponse(HTTPResponse):
+    """Skips the interim responses of a proxy, of which ``http.client`` skips only 100."""
+
+    def begin(self) -> None:
+        super().begin()
+        while HTTPStatus.PROCESSING <= self.status < HTTPStatus.OK:
+            self.headers = None  # type: ignore[assignment]  # makes it read another head
+            super().begin()
 
 
 class _Wire:
