@@ -32,6 +32,8 @@ _PRODUCTS_MAX: Final = 4
 _RARE_SHARE: Final = 0.25
 _HOPS_PER_PAIR: Final = 100
 """So many relationships are searched in the time of a shortest path between two bound nodes."""
+_ORDERED_ENDS_MAX: Final = 200
+"""With ``row_order="created"``, so many ends of a shortest path are scanned, as Neo4j does."""
 
 
 class Follow(NamedTuple):
@@ -248,6 +250,8 @@ class _Optimizer:
             return lookup
         far, estimates = find.slot, self.estimates
         backwards, ends = far == link.left, lookup.rows / max(rows, 1 / ROWS_MAX)
+        if estimates.has_creation_order and ends <= _ORDERED_ENDS_MAX:
+            return lookup
         labels = self.access.labels(link.right if backwards else link.left)
         walked = min(estimates.fan_out(link, not backwards, labels), estimates.relationships(link))
         shared = min(rows / 4, walked * _HOPS_PER_PAIR)  # the rows share a search from each end

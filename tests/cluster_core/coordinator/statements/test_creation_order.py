@@ -120,3 +120,10 @@ async def test_a_restricted_user_gets_the_visible_rows_in_order():
         for read in READS:
             found = await values(cluster, read, client=client)
             assert found == stored_order(read, [0, 2, 4, 6, 8]), read
+
+
+async def test_the_open_ends_of_shortest_paths_come_in_the_order_of_their_scan():
+    paths = "MATCH (p:Plan) MATCH shortestPath((p)-[*]->(s:Step)) RETURN s.i"
+    async with single_node(ORDERED) as cluster:
+        await add(cluster, 0, 19)
+        assert await values(cluster, paths) == list(range(20))
