@@ -65,6 +65,10 @@ def _plain(character: str) -> str:
     return "".join(_WORD.findall(unicodedata.normalize("NFD", _UMLAUTS.get(character, character))))
 
 
+def _quoted(text: str) -> str:
+    return quote_plus(text, "*", errors="replace").replace("~", "%7E")
+
+
 _TITLE: Final = _Table(partial(_recased, str.title))
 _LOWER: Final = _Table(partial(_recased, str.lower))
 _SWAPPED: Final = _Table(partial(_recased, str.swapcase))
@@ -73,7 +77,7 @@ _WORDS: Final = _Table(lambda it: it if _is_in_word(it) else " ")
 _SLUG_WORDS: Final = _Table(lambda it: it if _is_in_word(it) or it == "_" else " ")
 _NOT_CONSTANT: Final = _Table(lambda it: it if it != "_" and _is_other("Lu", it) else "")
 _WORD_STARTS: Final = _Table(lambda it: f" {it}" if _is_other("Ll", it) else it)
-_URL: Final = _Table(lambda it: quote_plus(it, "*", errors="replace").replace("~", "%7E"))
+_URL: Final = _Table(_quoted)
 
 
 def _with_firsts(table: _Table, words: list[str]) -> list[str]:
@@ -133,4 +137,5 @@ def between_separators(text: str) -> list[str]:
 
 
 def url_encoded(text: str) -> str:
-    return text.translate(_URL)
+    """Other alphabets may have more letters than a table holds, and each miss is slow."""
+    return text.translate(_URL) if text.isascii() else _quoted(text)
