@@ -96,6 +96,8 @@ class PreparedQuery:
         batch_form = batch_form_of(bound, info) if dynamic is not None and mode == "run" else None
 
         self.general.rewrite(Assumptions(), limits)
+        if info.graphs and self.general.folder is not None:
+            batch_form = None  # only the variant for a call's parameters may find an index
         self.review = review(query, info, text)._replace(literals=self.lifted)
         self.variants = None if self.general.folder is None else Variants(bind, limits)
         policies = sum(it.writes and it.name.startswith("kotoba.expiry.") for it in info.procedures)

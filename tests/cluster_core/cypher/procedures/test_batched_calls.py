@@ -111,6 +111,9 @@ INNER = {
     "MATCH (n)-[r:R]-(m) RETURN m.i, r.w": False,
     "MATCH (n)-[:R]-(m) RETURN collect(m.i) AS all": False,
     "MATCH (n)-[:R]-(m) RETURN m.i LIMIT $k": False,
+    "MATCH (m:N) WHERE $k IS NULL OR m.i = $k RETURN m.i": False,
+    "MATCH (m:N) WHERE k IS NULL OR m.i = k RETURN m.i": False,
+    "MATCH (m:N) WHERE m[['i', 'j'][k % 2]] = 1 RETURN m.i": False,
 }
 """True if the calls run together."""
 
