@@ -7,23 +7,31 @@ The batch form of ``MATCH (n {id: $id}) RETURN n.name AS name`` is, in effect::
     RETURN name, call[0]
 
 Its plan may find the matches of a pattern in another order. So a query has a batch form only if it
-is repeatable, and none of its values depends on that order.
+is repeatable, and none of its values depends on that order. Nor does it have one if it would
+repeat, for each row, work on the parameters that a run alone does once.
 """
 
+from collections.abc import Iterator
 from dataclasses import fields
+from itertools import dropwhile
 from operator import is_not
 from typing import Any, Final
 
 from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.dynamic_order import CALLS
 from cluster_core.cypher.logical.analysis import is_repeatable
 from cluster_core.cypher.logical.node_usage import parts_of
 from cluster_core.cypher.parser.clauses import CallSubquery, Item, Projection, Query, Unwind
 from cluster_core.cypher.parser.expressions import (
+    Comprehension,
     Constant,
+    Expression,
     Parameter,
     Property,
+    Quantifier,
+    Reduce,
     Subscript,
     Variable,
 )
@@ -43,6 +51,9 @@ def batch_form_of(query: bound_tree.Query, info: StatementInfo) -> BatchForm | N
     has_window = any(isinstance(it, bound_tree.Projection) and it.has_window for it in parts)
     if has_window or (info.graphs and any(map(_depends_on_order, parts))):
         return None
+    repeated = [inner for part in parts for inner in _repeated_in(part)]
+    if any(map(_is_work_on_parameters, parts_of(repeated))):
+        return None
     return BatchForm(frozenset(info.parameters), keeps_order=not info.graphs)
 
 
@@ -58,6 +69,27 @@ def _depends_on_order(part: object) -> bool:
         case bound_tree.Graph():
             return part.selector is not None or any(link.shortest for link in part.links)
     return False
+
+
+def _repeated_in(part: object) -> Iterator[object]:
+    """Yield the parts of a query or a loop that may run for many rows or items of one call."""
+    match part:
+        case bound_tree.Query():
+            for branch in part.branches:
+                clauses = list(dropwhile(lambda it: isinstance(it, bound_tree.Projection), branch))
+                is_unwind = bool(clauses) and isinstance(clauses[0], bound_tree.Unwind)
+                yield from clauses[1:] if is_unwind else clauses
+        case Comprehension() | Quantifier() | Reduce():
+            yield from (inner for inner in part.parts() if inner is not part.source)
+
+
+def _is_work_on_parameters(part: object) -> bool:
+    """Return True for a subquery or a computation that may depend on nothing but parameters."""
+    if isinstance(part, Parameter | Property | Subscript):
+        return False
+    is_fixed = isinstance(part, Expression) and not slots_of(part)
+    may_be_shared = is_fixed or isinstance(part, bound_tree.CallSubquery)
+    return may_be_shared and any(isinstance(inner, Parameter) for inner in parts_of(part))
 
 
 def in_batch_form(query: Query, columns: tuple[str, ...]) -> Query:

@@ -114,6 +114,12 @@ INNER = {
     "MATCH (m:N) WHERE $k IS NULL OR m.i = $k RETURN m.i": False,
     "MATCH (m:N) WHERE k IS NULL OR m.i = k RETURN m.i": False,
     "MATCH (m:N) WHERE m[['i', 'j'][k % 2]] = 1 RETURN m.i": False,
+    "RETURN $k + 1": True,
+    "RETURN [j IN range(1, $k) | j + $n.i]": True,
+    "RETURN [j IN range(1, 9) | j + apoc.coll.sum(range(0, $k))]": False,
+    "UNWIND range(1, 9) AS j RETURN j + apoc.coll.sum(range(0, $k))": False,
+    "MATCH (m:N) WHERE m.i > COUNT { (o:N) WHERE o.i < $k } RETURN count(*)": False,
+    "MATCH (m:N) CALL (*) { MATCH (o:N {i: $k}) RETURN o } RETURN count(o)": False,
 }
 """True if the calls run together."""
 
