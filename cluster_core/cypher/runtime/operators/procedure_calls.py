@@ -6,7 +6,7 @@ statement could tell that the calls have run ahead of the later clauses.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Iterable, Iterator, Mapping, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import chain, zip_longest
@@ -449,19 +449,32 @@ class BatchedFunction(BatchEvaluator):
 
     async def vector(self, run: ExecutionContext, batch: Batch) -> Vector:
         values: list[Datum] = []
-        for part in batch.slices(BATCH):
-            call = ProcedureInvocation(run, self.procedure, frozenset())
-            try:
-                calls = await _calls_for(run, self.procedure, self.arguments, part)
-                await _prefetch(run.store, self.procedure, calls)
-                values += await in_procedure(self._values(run, call, calls))
-            except CypherError as error:
-                if self.offset is not None:
-                    error.at(self.offset)
-                raise
-            finally:
-                call.release()
+        try:
+            for part in batch.slices(BATCH):
+                values += await self._evaluate(run, part)
+        except CypherError as error:
+            if self.offset is not None:
+                error.at(self.offset)
+            raise
         return Objects(values)
+
+    async def _evaluate(self, run: ExecutionContext, batch: Batch) -> list[Datum]:
+        """Large arguments are made for one row at a time, except for a plugin's function."""
+        passing, spare, calls = run.passing_bytes, run.spare_bytes, None
+        may_split = len(batch) > 1 and not self.procedure.is_plugin_function
+        with suppress(TooLarge) if may_split else nullcontext():
+            calls = await _calls_for(run, self.procedure, self.arguments, batch)
+        argument_bytes = run.passing_bytes - passing
+        if calls is None or (may_split and argument_bytes > spare):
+            run.passing_bytes, calls = passing, None
+            return [value for row in batch.slices(1) for value in await self._evaluate(run, row)]
+        call = ProcedureInvocation(run, self.procedure, frozenset())
+        try:
+            await _prefetch(run.store, self.procedure, calls)
+            return await in_procedure(self._values(run, call, calls))
+        finally:
+            call.release()
+            run.passing_bytes -= argument_bytes
 
     async def _values(
         self, run: ExecutionContext, call: ProcedureInvocation, calls: Calls

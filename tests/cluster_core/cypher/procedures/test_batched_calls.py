@@ -172,3 +172,10 @@ async def test_calls_with_effects_keep_their_turns(server):
 async def test_large_arguments_are_made_for_one_call_at_a_time(server):
     call = "CALL apoc.util.validate(i < 0, '', range(0, 20000 + i))"
     assert await value_of(server, f"UNWIND range(1, 30) AS i {call} RETURN count(*)") == 30
+
+
+@pytest.mark.parametrize("length", [5_000, 20_000])
+async def test_large_arguments_of_a_function_leave_room_for_its_calls(server, length):
+    inner = "'RETURN size(list + list)', {list: range(1, $length + i)}"
+    text = f"UNWIND range(1, 30) AS i RETURN min(apoc.cypher.runFirstColumnSingle({inner}))"
+    assert await value_of(server, text, length=length) == 2 * (length + 1)
