@@ -107,7 +107,7 @@ async def _values(call: Invocation, url: str, path: str) -> AsyncGenerator[list[
             try:
                 for piece in splitter.feed(chunk):
                     values += await _values_in(call, parser, piece, steps)
-            except Unreadable as error:  # the documents before it count
+            except (Unreadable, TooLarge) as error:  # the documents before it count
                 failure = error
             for page in batched(values, _PAGE_VALUES, strict=False):
                 yield list(page)

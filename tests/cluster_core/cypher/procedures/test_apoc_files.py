@@ -253,3 +253,12 @@ async def test_databases_share_the_import_folder_around_the_export_folder(tmp_pa
     assert "".join([text async for text in files.read_text("file:///shared.json")]) == "{}"
     with pytest.raises(Unreadable, match="no such file"):
         [text async for text in files.read_text("file:///out/default.json")]
+
+
+@pytest.mark.parametrize("bad", ['{"n": ,}', "[" * 100 + "]" * 100], ids=["invalid", "too deep"])
+async def test_the_documents_before_a_bad_one_are_loaded(server, folder, bad):
+    (folder / "lines").write_text(f'{{"n": 1}}\n{{"n": 2}}\n{{"n": {bad}}}\n{{"n": 4}}\n')
+    text = "CALL apoc.load.json('lines') YIELD value RETURN value.n"
+    assert await rows_of(server, f"{text} LIMIT 2") == [[1], [2]]
+    with pytest.raises((CypherError, TooLarge)):
+        await rows_of(server, text)
