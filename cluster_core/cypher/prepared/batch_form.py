@@ -48,13 +48,19 @@ def batch_form_of(query: bound_tree.Query, info: StatementInfo) -> BatchForm | N
     if not query.columns or info.has_guards or not is_repeatable(query):
         return None
     parts = list(parts_of(query))
-    has_window = any(isinstance(it, bound_tree.Projection) and it.has_window for it in parts)
-    if has_window or (info.graphs and any(map(_depends_on_order, parts))):
+    if any(map(_stops_early, parts)) or (info.graphs and any(map(_depends_on_order, parts))):
         return None
     repeated = [inner for part in parts for inner in _repeated_in(part)]
     if any(map(_is_work_on_parameters, parts_of(repeated))):
         return None
     return BatchForm(frozenset(info.parameters), keeps_order=not info.graphs)
+
+
+def _stops_early(part: object) -> bool:
+    """The batch form may read all matches of a call that needs only the first."""
+    if isinstance(part, bound_tree.Nested):
+        return part.kind == "EXISTS"
+    return isinstance(part, bound_tree.Projection) and part.has_window
 
 
 def _depends_on_order(part: object) -> bool:
@@ -65,7 +71,7 @@ def _depends_on_order(part: object) -> bool:
         case bound_tree.Query():
             return part.distinct
         case bound_tree.Nested():
-            return part.kind not in ("COUNT", "EXISTS")
+            return part.kind != "COUNT"
         case bound_tree.Graph():
             return part.selector is not None or any(link.shortest for link in part.links)
     return False

@@ -114,6 +114,7 @@ INNER = {
     "MATCH (m:N) WHERE $k IS NULL OR m.i = $k RETURN m.i": False,
     "MATCH (m:N) WHERE k IS NULL OR m.i = k RETURN m.i": False,
     "MATCH (m:N) WHERE m[['i', 'j'][k % 2]] = 1 RETURN m.i": False,
+    "RETURN EXISTS { (m:N) WHERE m.i > k }": False,
     "RETURN $k + 1": True,
     "RETURN [j IN range(1, $k) | j + $n.i]": True,
     "RETURN [j IN range(1, 9) | j + apoc.coll.sum(range(0, $k))]": False,
