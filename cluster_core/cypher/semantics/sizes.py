@@ -5,7 +5,7 @@ sixty times. A list that contains another list twice takes no extra memory, but 
 to compare or send. The *weight* of a value is therefore its size as if nothing in it were shared.
 """
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from itertools import chain, compress, filterfalse, repeat
@@ -175,7 +175,8 @@ def _small_weight(value: list[Datum] | dict[str, Datum], depth: int) -> int:
     if len(value) > _SMALL_ENTRIES_MAX:
         return 0
     total = ITEM_BYTES * (1 + len(value))
-    for item in (*value, *value.values()) if type(value) is dict else value:
+    items: Sequence[Datum] = (*value, *value.values()) if isinstance(value, dict) else value
+    for item in items:
         if (kind := type(item)) is str and item.isascii():
             total += len(item)
         elif kind in _SIZED:
