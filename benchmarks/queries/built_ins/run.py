@@ -27,10 +27,9 @@ __all__ = ["Results", "Run", "measure_kotoba", "measure_neo4j"]
 _RUNS_MAX: Final = 5
 _ENOUGH_MS: Final = 100
 """After two runs, a statement is repeated only until its runs have taken this long."""
-_ONCE_MS: Final = 400
-"""In Kotoba, which has no JIT compiler, a run that takes this long is not repeated."""
+_ONCE_MS: Final = 3_000
+"""In Kotoba, a run that takes this long is not repeated: filling a cache is a small part of it."""
 _TIMEOUT_S: Final = 60
-_WARM_UP_ROUNDS_MAX: Final = 5
 _REHEARSAL_S: Final = 0.03
 """The time of each statement in a round of the warm-up."""
 _PROGRESS_STEP: Final = 50
@@ -90,7 +89,7 @@ def measure_neo4j(statements: Sequence[Statement], sizes: Sequence[int], folder:
         for rows in server.grow(sizes, folder):
             server.execute(["CALL db.prepareForReplanning()"], rows)
             if rows == sizes[0]:
-                warm_jvm(database, rehearse, _WARM_UP_ROUNDS_MAX)
+                warm_jvm(database, rehearse)
             server.measure(statements, rows, results)
     return results
 
