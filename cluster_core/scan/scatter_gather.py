@@ -47,7 +47,9 @@ from cluster_core.scan.tasks import (
 )
 
 __all__ = [
+    "CHUNK",
     "ENTRIES_MAX",
+    "LOCATED_MAX",
     "Entries",
     "Expansion",
     "Hop",

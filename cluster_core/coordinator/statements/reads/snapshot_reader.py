@@ -51,6 +51,7 @@ from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
 from cluster_core.scan.results import CountRow, ServedConsistency
 from cluster_core.scan.scatter_gather import (
     CHUNK,
+    LOCATED_MAX,
     Entries,
     Expansion,
     Hop,
@@ -551,16 +552,17 @@ class SnapshotReader:
         """Load edges by CID. A CID does not reveal an edge's partition, so all are queried."""
         gather = await self._reading()
         records: list[Stored | None] = []
-        for digest in digests:
-            located = (await gather.locate([digest]))[0].get(digest)
+        for some in in_chunks(digests, LOCATED_MAX):
+            found, _ = await gather.locate(some)  # the first chunk is always searched
             self._require_whole(gather)
-            stored = None if located is None else located.version
-            is_it = stored is not None and _is_edge(stored, digest)
-            records.append(stored if is_it else None)
-            if self.read_tracker is not None:
-                everywhere = self._reads.partitions
-                places = [located.partition] if located and is_it else everywhere
-                self.read_tracker.entities(EDGE, ((digest, place) for place in places))
+            for digest, located in zip(some, map(found.get, some), strict=True):
+                stored = None if located is None else located.version
+                is_it = stored is not None and _is_edge(stored, digest)
+                records.append(stored if is_it else None)
+                if self.read_tracker is not None:
+                    everywhere = self._reads.partitions
+                    places = [located.partition] if located and is_it else everywhere
+                    self.read_tracker.entities(EDGE, ((digest, place) for place in places))
         return await _decoded(records)
 
     async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:

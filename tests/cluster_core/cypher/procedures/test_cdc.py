@@ -9,6 +9,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.changefeed import feed
 from cluster_core.cypher.errors import CypherError, InvalidChangeIdentifier
 from cluster_core.errors import KotobaError
+from cluster_core.scan.scatter_gather import ScatterGather
 from kotoba_server.bolt.failures import failure_of
 from tests.cluster_core.single_node import single_node
 
@@ -139,6 +140,14 @@ async def test_a_large_transaction_has_the_same_order_in_pieces_and_resumes(node
     monkeypatch.setattr(node.node.default.feed, "_limit", 16)
     assert await rows(node, query, start=whole[700][0]) == whole[701:]
     assert await rows(node, query, start=whole[-1][0]) == []
+
+
+async def test_a_relationship_is_read_from_its_own_partition_alone(node, monkeypatch):
+    start = await current(node)
+    await rows(node, "UNWIND range(1, 40) AS i CREATE (:A {i: i})-[:R {i: i}]->(:B)")
+    monkeypatch.delattr(ScatterGather, "locate")
+    events = [row[4] for row in await changes(node, start, {"select": "r"})]
+    assert sorted(it["state"]["after"]["properties"]["i"] for it in events) == [*range(1, 41)]
 
 
 async def test_a_foreign_or_malformed_identifier_gets_the_code_of_neo4j(node):

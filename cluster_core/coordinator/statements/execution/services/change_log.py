@@ -17,7 +17,7 @@ from typing import Final
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.scheduling.scheduler import give_way
-from cluster_core.common.types import Digest, Timestamp
+from cluster_core.common.types import ID_BYTES, Digest, Timestamp
 from cluster_core.coordinator.changefeed.feed import RETRY_S, SLICE_CHANGES
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
@@ -26,7 +26,7 @@ from cluster_core.errors import HistoryCollected, NoLeader
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.events import Change
-from cluster_core.graph.model.records import VERTEX
+from cluster_core.graph.model.records import EDGE, VERTEX
 
 __all__ = ["SnapshotChangeLog"]
 
@@ -120,7 +120,7 @@ class SnapshotChangeLog:
 
     async def _with_states(self, changes: Sequence[Change], sequence: int) -> list[EntityChange]:
         timestamp, digests = changes[0].timestamp, [parse_cid(change.cid) for change in changes]
-        edges = [parse_cid(change.cid) for change in changes if _phase(change) == _EDGES]
+        edges = [change for change in changes if _phase(change) == _EDGES]
         vertices = [parse_cid(change.cid) for change in changes if _phase(change) != _EDGES]
         before = await self._entities_at(timestamp - 1, vertices, edges)
         after = await self._entities_at(timestamp, vertices, edges)
@@ -134,12 +134,14 @@ class SnapshotChangeLog:
         return page
 
     async def _entities_at(
-        self, timestamp: Timestamp, vertices: list[Digest], edges: list[Digest]
+        self, timestamp: Timestamp, vertices: list[Digest], edges: list[Change]
     ) -> dict[Digest, Entity]:
         """Read those of the entities that existed at ``timestamp``, and the ends of the edges."""
         reader = self._context.snapshot_reader(as_of=timestamp, track_reads=False, lasting=True)
         reader.begin(self._reader.deadline)
-        found = await reader.edges(edges) if edges else []
+        # A partition's number is an id in it, and so can stand for the source of its edges.
+        sources = [edge.partition.to_bytes(ID_BYTES) for edge in edges]
+        found = await reader.entities(EDGE, [parse_cid(edge.cid) for edge in edges], sources)
         names = [*dict.fromkeys([*vertices, *(end for edge in found for end in _ends(edge))])]
         found += await reader.entities(VERTEX, names, names)
         return {entity.digest: entity for entity in found if entity is not None}
