@@ -6,7 +6,7 @@ to compare or send. The *weight* of a value is therefore its size as if nothing 
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 from itertools import chain, compress, filterfalse, repeat
 from operator import add
@@ -107,10 +107,19 @@ def property_text_bytes(properties: Mapping[str, Datum]) -> int:
     for value in properties.values():
         if type(value) in _TEXTS:
             size += text_bytes(value)
-        elif type(value) is list and not _are_numbers(value):
-            size += sum(len(item) for item in value if type(item) in _TEXTS)
-            size += _widening_bytes(value)
+        elif type(value) is list and value:
+            size += _list_text_bytes(value)
     return size
+
+
+def _list_text_bytes(items: list[Datum]) -> int:
+    if type(items[0]) is str:
+        with suppress(TypeError):  # an item is no string
+            if all(map(str.isascii, items)):
+                return sum(map(len, items))
+    elif _are_numbers(items):
+        return 0
+    return sum(len(item) for item in items if type(item) in _TEXTS) + _widening_bytes(items)
 
 
 def _are_numbers(items: list[Datum]) -> bool:

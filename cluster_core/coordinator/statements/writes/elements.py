@@ -22,7 +22,6 @@ from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.float_lists import is_vector
 from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
-from cluster_core.graph.requests.validation import count_values
 from cluster_core.scan.scatter_gather import CHUNK
 
 __all__ = ["Elements", "identity_of", "is_new", "weight_of_all", "weight_of_short"]
@@ -47,9 +46,15 @@ def weight_of(properties: dict[str, Value] | None) -> int:
 
 def _measured(properties: dict[str, Value]) -> tuple[int, int]:
     """Return the weight of properties that are not all short, and the bytes of their text."""
-    others = {name: value for name, value in properties.items() if not is_vector(value)}
-    values = count_values(others) + len(properties) - len(others)
-    floats, text = count_values(properties) - values, property_text_bytes(others)
+    others, values, floats = properties.copy(), len(properties), 0
+    for name, value in properties.items():
+        if type(value) is list:
+            if is_vector(value):
+                floats += len(value)
+                del others[name]
+            else:
+                values += len(value)
+    text = property_text_bytes(others)
     return _WEIGHT_OF_WORK * (values // 10 + floats // 40 + text // 4096), text
 
 

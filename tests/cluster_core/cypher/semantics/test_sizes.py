@@ -38,6 +38,8 @@ def test_a_string_is_accounted_by_its_memory_size_everywhere(last, width):
     for value in (text, [text], [1, b"\xff", [text]], {"a": text}, {text: 1}):
         assert 0 < sizes.weight(value) - 10_000 * width < 300
     assert 0 <= sizes.property_text_bytes({"a": text, "b": [1, text]}) - 20_000 * width < 10
+    for items in (["", text], [text, 1], [text, None, b""]):
+        assert 0 <= sizes.property_text_bytes({"a": items, "b": []}) - 10_000 * width < 10
 
 
 def test_no_function_builds_a_string_above_the_bound():
