@@ -14,7 +14,14 @@ from cluster_core.graph.model.values import Link, Value, encode_message, message
 from cluster_core.scan.ordering import order_key
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 
-__all__ = ["Predicate", "compile_where", "decode_where", "encode_where", "predicate"]
+__all__ = [
+    "Predicate",
+    "compile_where",
+    "decode_where",
+    "encode_where",
+    "predicate",
+    "required_names",
+]
 
 Predicate = Callable[[Mapping[str, Value]], bool]
 
@@ -184,6 +191,25 @@ def _compile(encoded: bytes) -> Predicate:
 
 _small: Final = lru_cache(maxsize=256)(_compile)
 _large: Final = lru_cache(maxsize=4)(_compile)
+
+
+def required_names(encoded: bytes) -> tuple[str, ...]:
+    """Return properties that a condition requires by ``exists``. A large one is not searched."""
+    return _required_names(encoded) if 0 < len(encoded) <= SMALL_BYTES_MAX else ()
+
+
+@lru_cache(maxsize=256)
+def _required_names(encoded: bytes) -> tuple[str, ...]:
+    where = decode_where(encoded)
+    return tuple(
+        condition.property
+        for condition in (where.conditions if isinstance(where, AllOf) else [where])
+        if isinstance(condition, Comparison)
+        and condition.op == "exists"
+        and condition.value is not False
+    )
+
+
 """Saves a traversal from recompiling 10,000 literals (10 ms) at each hop. Only a few large
 conditions are kept, because each may take megabytes.
 """

@@ -22,7 +22,7 @@ from cluster_core.graph.model.records import (
 from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.work import SLICE_WORK, record_slices, record_work
 from cluster_core.scan.host import QueryHost, ReadPoint
-from cluster_core.scan.predicates import predicate
+from cluster_core.scan.predicates import predicate, required_names
 from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
 from cluster_core.storage.dead_spans import SkippingScan
@@ -244,13 +244,14 @@ def weight_of(visible: list[tuple[bytes, bytes]]) -> int:
 class RecordFilter:
     """Accepts the records that have a kind and some labels, and satisfy ``where``."""
 
-    __slots__ = ("_holds", "_kind", "_labels", "_needles")
+    __slots__ = ("_holds", "_kind", "_labels", "_names", "_needles")
 
     def __init__(self, kind: int | None, labels: list[str], where: bytes) -> None:
         self._kind = kind
         self._labels = frozenset(labels)
         self._needles = [label.encode() for label in labels]
         self._holds = predicate(where)
+        self._names = [name.encode() for name in required_names(where)]
 
     def fits(self, record: bytes) -> bool:
         holds = self._holds
@@ -260,6 +261,8 @@ class RecordFilter:
         """Return the pairs whose records fit. Properties decoded for them go to ``decoded``."""
         if self._kind is not None or self._labels:
             pairs = [pair for pair in pairs if self._is_labelled(pair[1])]
+        for name in self._names:  # a record without these bytes need not be decoded
+            pairs = [pair for pair in pairs if name in pair[1]]
         if self._holds is None or not pairs:
             return pairs
         each = all_properties(list(map(_VALUE, pairs)))

@@ -7,7 +7,13 @@ from hypothesis import strategies as st
 from cluster_core.graph.model.cid import cid_bytes
 from cluster_core.graph.model.values import Link, Value
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Operator, Where
-from cluster_core.scan.predicates import SMALL_BYTES_MAX, compile_where, encode_where, predicate
+from cluster_core.scan.predicates import (
+    SMALL_BYTES_MAX,
+    compile_where,
+    encode_where,
+    predicate,
+    required_names,
+)
 
 LINK = Link(cid_bytes(b"x" * 32))
 OTHER_LINK = Link(cid_bytes(b"y" * 32))
@@ -144,3 +150,16 @@ def test_only_the_most_recent_large_conditions_are_cached() -> None:
 def test_an_absent_condition_encodes_to_no_bytes() -> None:
     assert encode_where(None) == b""
     assert predicate(b"") is None
+
+
+def test_a_name_is_required_only_if_no_record_without_it_can_match() -> None:
+    has_a, has_b = Comparison("a", "exists"), Comparison("b", "exists", True)
+    for where, names in (
+        (has_a, ("a",)),
+        (AllOf((has_a, Comparison("c", "eq", None), has_b)), ("a", "b")),
+        (Comparison("a", "exists", False), ()),
+        (Negation(has_a), ()),
+        (AnyOf((has_a, has_b)), ()),
+        (None, ()),
+    ):
+        assert required_names(encode_where(where)) == names

@@ -1,11 +1,14 @@
 """Tests of the APOC procedures that write."""
 
+from unittest.mock import patch
+
 import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError, NeedsImplicitTransaction
 from cluster_core.errors import InvalidRequest
+from cluster_core.scan import task_context
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -239,3 +242,13 @@ async def test_batches_can_open_a_transaction_but_are_not_part_of_it(node):
     result = await transaction.run(ITERATE, given)
     assert await transaction.commit() >= result.timestamp
     assert await value_of(node, "MATCH (n) RETURN count(n)") == 4
+
+
+async def test_renaming_a_property_decodes_only_the_records_that_may_have_it(node):
+    await rows_of(node, "UNWIND range(1, 20) AS i CREATE ({other: i})")
+    await rows_of(node, "CREATE ({größe: 1}), ({other: 'größe'}), (:Later)")
+    await rows_of(node, "MATCH (n:Later) SET n.größe = 2")
+    rename = "CALL apoc.refactor.rename.nodeProperty('größe', 'size') YIELD total RETURN total"
+    with patch.object(task_context, "all_properties", wraps=task_context.all_properties) as decode:
+        assert await value_of(node, rename) == 2
+    assert sum(len(call.args[0]) for call in decode.call_args_list) == 3
