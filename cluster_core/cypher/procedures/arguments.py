@@ -1,7 +1,8 @@
 """Validation of the arguments of built-in procedures: names, options, properties and elements."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error, type_error
@@ -10,9 +11,9 @@ from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.semantics.property_values import are_short, stored
 from cluster_core.cypher.semantics.sizes import weight
-from cluster_core.cypher.store import Of
+from cluster_core.cypher.store import Of, Store
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
-from cluster_core.errors import InvalidRequest
+from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.values import Value
 
@@ -21,6 +22,7 @@ __all__ = [
     "flag_option",
     "integer_option",
     "option",
+    "preload",
     "present",
     "storable",
     "strings",
@@ -89,6 +91,12 @@ async def storable(call: Invocation, properties: Mapping[str, Datum] | None) -> 
     return given
 
 
+async def preload(store: Store, elements: Iterable[Element]) -> None:
+    """Load the elements of many calls together. If they are too large, each call loads its own."""
+    with suppress(TooLarge):
+        await store.load(elements)
+
+
 async def elements_of(call: Invocation, of: Of, given: Datum) -> list[Datum]:
     """Return the loaded elements for an element, its id, its element id, or a list of these.
 
@@ -96,9 +104,14 @@ async def elements_of(call: Invocation, of: Of, given: Datum) -> list[Datum]:
     """
     if given is None:
         return []
-    if type(given) is (Node if of == "nodes" else Relationship) and given.properties is not None:
+    cls = Node if of == "nodes" else Relationship
+    if type(given) is cls and given.properties is not None:
         return [given]
     listed = given if type(given) is list else [given]
+    is_short = len(listed) <= _ELEMENTS_AT_A_TIME
+    if is_short and all(type(it) is cls and it.properties is not None for it in listed):
+        await call.spend(len(listed))
+        return listed.copy()
     items = [coerced(it, Kind.INTEGER) if _is_whole(it) else it for it in listed if it is not None]
     found: list[Element] = []
     for begin in range(0, len(items), _ELEMENTS_AT_A_TIME):

@@ -2,11 +2,12 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from itertools import chain, compress
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.apoc.dynamic import changes_since
-from cluster_core.cypher.procedures.arguments import present, storable, strings
+from cluster_core.cypher.procedures.arguments import preload, present, storable, strings
 from cluster_core.cypher.procedures.signatures import (
     Calls,
     Invocation,
@@ -86,12 +87,15 @@ async def _relationship(call: Invocation, *arguments: Datum) -> Records:
 
 
 async def _prefetch_relationships(store: Store, calls: Calls) -> None:
-    wanted: dict[str, list[tuple[Node, Node]]] = {}
-    for source, type_, _, _, target, _ in calls:
+    """Find the candidates of each call, and load those whose properties it will compare or set."""
+    wanted: dict[str, dict[tuple[Node, Node], bool]] = {}
+    for source, type_, identity, _, target, on_match in calls:
         if None not in (source, type_, target):
-            wanted.setdefault(type_, []).append((source, target))
-    for type_, pairs in wanted.items():
-        await store.between(pairs, (type_,))
+            loads, ends = wanted.setdefault(type_, {}), (source, target)
+            loads[ends] = loads.get(ends) or bool(identity or on_match)
+    for type_, loads in wanted.items():
+        candidates = await store.between(list(loads), (type_,))
+        await preload(store, chain.from_iterable(compress(candidates, loads.values())))
 
 
 def _with_statistics(plain: Procedure, merge: Callable[..., Awaitable[Records]]) -> Procedure:

@@ -12,10 +12,17 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.elements import id_of
 from cluster_core.cypher.procedures.adjacency import ELEMENT_BYTES
 from cluster_core.cypher.procedures.apoc.refactor import relationships_of
-from cluster_core.cypher.procedures.arguments import elements_of, option, present, storable, strings
+from cluster_core.cypher.procedures.arguments import (
+    elements_of,
+    option,
+    preload,
+    present,
+    storable,
+    strings,
+)
 from cluster_core.cypher.procedures.census import sampled
-from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
-from cluster_core.cypher.store import Index, Of, Search
+from cluster_core.cypher.procedures.signatures import Calls, Invocation, Pages, Records, built_in
+from cluster_core.cypher.store import Index, Of, Search, Store
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.plan import Comparison
@@ -38,9 +45,18 @@ async def _replace(
     return new
 
 
+def _is_given(part: str, old: Datum, value: Datum) -> bool:
+    return old is not None and (value is not None or part == "direction")
+
+
+async def _prefetch_ends(part: str, store: Store, calls: Calls) -> None:
+    replaced = (old for old, value, *_ in calls if _is_given(part, old, value))
+    await preload(store, [end for old in replaced for end in (old.source, old.target)])
+
+
 async def _redirect(part: str, call: Invocation, old: Datum, value: Datum, *_: Datum) -> Records:
     """Replace one ``part`` of a relationship, or invert it."""
-    if old is None or (value is None and part != "direction"):
+    if not _is_given(part, old, value):
         return []
     if old.deleted:  # an earlier row has replaced it, as after MATCH ()-[r]-()
         return [[await _id(call, old), None, "the relationship has already been deleted"]]
@@ -219,6 +235,7 @@ TABLE: Final = (
         _clone_paths,
         "Copies the nodes and relationships of paths.",
         {},
+        loads_arguments=True,
         writes=True,
     ),
     *(
@@ -230,6 +247,7 @@ TABLE: Final = (
             f"Replaces a relationship by one with another {part.rstrip('_')}.",
             *([{}] if "config" in takes else []),
             loads_arguments=True,
+            prefetch=partial(_prefetch_ends, part),
             writes=True,
         )
         for name, takes, part in (

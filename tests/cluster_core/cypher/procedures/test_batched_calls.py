@@ -6,6 +6,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
 from cluster_core.cypher.errors import CypherError, ValidationFailed
 from cluster_core.cypher.runtime.cached.store import CachedStore
 from cluster_core.cypher.runtime.context import ExecutionContext
@@ -180,3 +181,28 @@ async def test_large_arguments_of_a_function_leave_room_for_its_calls(server, le
     inner = "'RETURN size(list + list)', {list: range(1, $length + i)}"
     text = f"UNWIND range(1, 30) AS i RETURN min(apoc.cypher.runFirstColumnSingle({inner}))"
     assert await value_of(server, text, length=length) == 2 * (length + 1)
+
+
+LINKS = "MATCH path = (a:N)-[r:R]->(b)"
+TO_HUB = "MATCH (:Hub)<-[r:H]-()"
+
+
+@pytest.mark.parametrize(
+    "clauses",
+    [
+        f"{LINKS} CALL apoc.merge.relationship(a, 'R', {{w: a.i + b.i}}, {{}}, b) YIELD rel",
+        f"{LINKS} CALL apoc.merge.relationship(a, 'R', {{}}, {{}}, b, {{seen: true}}) YIELD rel",
+        f"{LINKS} CALL apoc.refactor.cloneSubgraphFromPaths([path]) YIELD output",
+        f"{TO_HUB} CALL apoc.refactor.setType(r, 'S') YIELD output",
+        f"{TO_HUB} CALL apoc.refactor.invert(r) YIELD output",
+    ],
+)
+async def test_writing_calls_load_their_records_together(server, clauses):
+    transaction = server.begin_cypher(timeout_ms=60_000)
+    try:
+        with counting(SnapshotReader, "entities") as loads:
+            ((count,),) = (await transaction.run(f"{clauses} RETURN count(*)", {})).rows
+    finally:
+        transaction.rollback()
+    assert count > 2 * SIZE
+    assert loads.call_count < 10
