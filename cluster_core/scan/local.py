@@ -16,7 +16,7 @@ from cluster_core.errors import NoLeader, OutcomeUnknown, StorageDamaged
 from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
 from cluster_core.scan.local_expand import expand
 from cluster_core.scan.local_lookup import history, load, locate, owners
-from cluster_core.scan.local_scan import count, scan
+from cluster_core.scan.local_scan import count, read_ranges, scan
 from cluster_core.scan.task_context import Hold, TaskContext
 from cluster_core.scan.tasks import (
     Again,
@@ -27,6 +27,7 @@ from cluster_core.scan.tasks import (
     LoadTask,
     LocateTask,
     OwnersTask,
+    RangesTask,
     Result,
     ScanTask,
     Task,
@@ -84,6 +85,8 @@ async def _run(task: Task, work: TaskContext) -> Result:
             return await locate(task, work)
         case ScanTask():
             return await scan(task, work)
+        case RangesTask():
+            return await read_ranges(task, work)
         case CountTask():
             return await count(task, work)
         case ExpandTask():

@@ -4,7 +4,8 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import heapify, heappop, heapreplace
-from itertools import accumulate
+from itertools import accumulate, groupby
+from operator import attrgetter
 from struct import Struct
 from typing import Final
 
@@ -31,10 +32,18 @@ from cluster_core.scan.local_index import (
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import GROUP_BY_LABEL, GROUP_BY_SOURCE, GROUP_BY_TARGET
 from cluster_core.scan.task_context import PAUSE_AFTER, RecordFilter, TaskContext, weight_of
-from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
+from cluster_core.scan.tasks import (
+    Access,
+    CountResult,
+    CountTask,
+    RangesTask,
+    ScanResult,
+    ScanTask,
+    Stored,
+)
 from cluster_core.storage import keys
 
-__all__ = ["Groups", "count", "groups_of", "scan", "scan_position"]
+__all__ = ["Groups", "count", "groups_of", "read_ranges", "scan", "scan_position"]
 
 _pack_u16: Final = Struct(">H").pack
 
@@ -43,6 +52,8 @@ _Pairs = list[tuple[bytes, bytes]]
 _NULL: Final = order_key(None)
 _BURST_MAX: Final = 64
 """Entities loaded between checks of the limit."""
+_SEEK_PAIRS: Final = 3
+"""Opening a scan takes as long as reading so many pairs."""
 
 
 def scan_position(partition: int, entity: Name) -> bytes:
@@ -97,6 +108,30 @@ async def _scan_by_id(task: ScanTask, work: TaskContext) -> ScanResult:
                 result.bound = "scanned"
                 result.stopped = scan_position(partition, told)
                 result.scanned = work.scanned
+                return result
+    result.scanned = work.scanned
+    return result
+
+
+async def read_ranges(task: RangesTask, work: TaskContext) -> ScanResult:
+    """Return the entities in the leading ranges. An empty range counts as one scanned entry."""
+    wanted, result, size = RecordFilter(task.kind, [], b""), ScanResult(0, []), 0
+    for partition, ranges in groupby(task.ranges, attrgetter("partition")):
+        await work.settle_all(partition, ReadScope(task.kind, [ANY_LABEL]))
+        table = keys.table_prefix(group_of(partition), keys.ENTITY)
+        for _, after, last in ranges:
+            scanned = work.scanned
+            begin = table + after + keys.ALL_VERSIONS if after else table
+            for read, visible in work.scan(begin, table + last + keys.ALL_VERSIONS).batches():
+                work.note_batch(read, len(visible), weight := weight_of(visible))
+                result.rows += _stored(wanted.matching(visible))
+                work.hold(size := size + weight)
+                await work.yield_if_used_up()
+            work.time_slice.work += _SEEK_PAIRS
+            await work.spend(int(work.scanned == scanned))
+            if work.exhausted or size >= work.budget.bytes:
+                result.bound = "scanned" if work.exhausted else "bytes"
+                result.scanned, result.stopped = work.scanned, scan_position(partition, last)
                 return result
     result.scanned = work.scanned
     return result

@@ -1,7 +1,7 @@
 """Distributed scans and counts: query all partitions in parallel and merge the results."""
 
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from functools import partial
 from heapq import merge
 from itertools import chain
@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, cast
 from msgspec import structs
 
 from cluster_core.common.scheduling.time_slice import in_chunks
-from cluster_core.common.types import ID_BYTES, EntityId, NodeId
+from cluster_core.common.types import ID_BYTES, NodeId
 from cluster_core.errors import HistoryCollected, InvalidRequest, TooLarge
 from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.records import EDGE, VERTEX
@@ -24,20 +24,32 @@ from cluster_core.scan.plan import Count, FindEdges, FindNodes
 from cluster_core.scan.predicates import encode_where
 from cluster_core.scan.results import CountRow, ResultBuilder
 from cluster_core.scan.scatter_gather import (
+    CHUNK,
     PIECE_GROWTH,
     ScatterGather,
     decode_rows,
     together,
 )
 from cluster_core.scan.task_context import PAUSE_AFTER
-from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
+from cluster_core.scan.tasks import (
+    Access,
+    CountResult,
+    CountTask,
+    IdRange,
+    RangesTask,
+    ScanResult,
+    ScanTask,
+    Stored,
+)
 from cluster_core.scan.unique_seeks import Seek, count_by_seek, scan_by_seek
 
-__all__ = ["count", "find", "id_range", "stream"]
+__all__ = ["count", "entity_position", "find", "home_of", "id_ranges", "stream"]
 
 PAGE_BYTES: Final = 1 << 20
 _PAGE_ROWS_MIN: Final = 128
 """A page of larger records grows to this length, since its last burst is read twice."""
+_RANGES_AT_ONCE: Final = 32
+"""Concurrent scans of id ranges on other servers."""
 
 
 class _Found(NamedTuple):
@@ -85,7 +97,7 @@ async def find(
     page, cut = _page(ready, query.limit, gather.limits.query_bytes_max)
     answer = ResultBuilder(rows=[each.entity for each in page])
     if cut or horizon is not None:
-        last = _position(page[-1].entity, gather) if page else b""
+        last = entity_position(page[-1].entity, gather) if page else b""
         if not cut and horizon is not None and not query.order_by:
             last = horizon
         partitions = gather.host.partitions
@@ -115,14 +127,17 @@ def _first_bound(results: list[ScanResult]) -> str | None:
 
 def _placing(query: FindNodes | FindEdges, gather: ScatterGather) -> Callable[[Entity], bytes]:
     if not query.order_by:
-        return lambda entity: _position(entity, gather)
+        return lambda entity: entity_position(entity, gather)
     order = compile_order(query.order_by)
-    return lambda entity: _ordered(order(entity.properties), _position(entity, gather))
+    return lambda entity: _ordered(order(entity.properties), entity_position(entity, gather))
 
 
-def _position(entity: Entity, gather: ScatterGather) -> bytes:
-    home = gather.home(entity.source if isinstance(entity, Edge) else entity.digest)
-    return scan_position(home, entity.digest)
+def home_of(entity: Entity, gather: ScatterGather) -> int:
+    return gather.home(entity.source if isinstance(entity, Edge) else entity.digest)
+
+
+def entity_position(entity: Entity, gather: ScatterGather) -> bytes:
+    return scan_position(home_of(entity, gather), entity.digest)
 
 
 def _shifted(position: bytes, partitions: int) -> bytes:
@@ -239,7 +254,7 @@ async def _merged_pages(
 
 async def _interleaved(parts: list[list[Entity]], gather: ScatterGather) -> list[Entity]:
     merged: list[Entity] = []
-    for chunk in in_chunks(merge(*parts, key=partial(_position, gather=gather)), PAUSE_AFTER):
+    for chunk in in_chunks(merge(*parts, key=partial(entity_position, gather=gather)), PAUSE_AFTER):
         merged += chunk
         await gather.spend(len(chunk))
     return merged
@@ -270,7 +285,7 @@ class _ServerScan:
             self._page_bytes = max(page_bytes, _PAGE_ROWS_MIN * size // len(result.rows))
         self.rows, self.has_more = await decode_rows(result.rows, result.decoded), result.more
         if result.more:
-            last = _position(self.rows[-1], self._gather)
+            last = entity_position(self.rows[-1], self._gather)
             home = int.from_bytes(last[:2], "big")
             self.task = structs.replace(
                 self.task,
@@ -283,7 +298,9 @@ class _ServerScan:
         """Remove and return the rows up to the position ``horizon``, or all of them."""
         count = len(self.rows)
         if horizon is not None:
-            count = bisect_right(self.rows, horizon, key=partial(_position, gather=self._gather))
+            count = bisect_right(
+                self.rows, horizon, key=partial(entity_position, gather=self._gather)
+            )
         taken, self.rows = self.rows[:count], self.rows[count:]
         return taken
 
@@ -303,13 +320,34 @@ def _note_index(gather: ScatterGather, access: Access, refused: bool) -> None:
     gather.index = access.label if refused else access.name
 
 
-async def id_range(
-    gather: ScatterGather, kind: int, partition: int, after: EntityId, last: EntityId
-) -> list[Stored]:
-    """The entities of one partition with ``after < id <= last``. Meant for very short ranges.
+async def id_ranges(
+    gather: ScatterGather, kind: int, ranges: Iterable[IdRange]
+) -> AsyncGenerator[list[Stored]]:
+    """Yield the entities in very short ranges, in any order.
 
-    A scan task has no upper bound, so each gets the smallest budget, and ends after one batch.
+    The caller checks the scan budget after each list.
     """
+    here = gather.host.node_id
+    for chunk in in_chunks(ranges, CHUNK):
+        local = sorted(it for it in chunk if gather.node_of(it.partition) == here)
+        remote = [it for it in chunk if gather.node_of(it.partition) != here]
+        while local:
+            result = await gather.ask(here, RangesTask(kind, local), ScanResult)
+            yield result.rows
+            done = bisect_right(local, result.stopped, key=_end_of) if result.bound else len(local)
+            local = local[done:]
+        for some in in_chunks(remote, _RANGES_AT_ONCE):
+            scanned = await together([_remote_range(gather, kind, it) for it in some])
+            yield list(chain.from_iterable(scanned))
+
+
+def _end_of(id_range: IdRange) -> bytes:
+    return scan_position(id_range.partition, id_range.last)
+
+
+async def _remote_range(gather: ScatterGather, kind: int, id_range: IdRange) -> list[Stored]:
+    """A scan task has no upper bound, so each gets the smallest budget and ends after one batch."""
+    partition, after, last = id_range
     found: list[Stored] = []
     while after < last:
         task = ScanTask([partition], kind, [], b"", (), 2, scan_position(partition, after))

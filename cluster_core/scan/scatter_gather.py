@@ -38,6 +38,7 @@ from cluster_core.scan.tasks import (
     LocateResult,
     LocateTask,
     OwnersTask,
+    RangesTask,
     Result,
     Stored,
     Task,
@@ -249,6 +250,7 @@ class ScatterGather:
         return result
 
     async def _ask_remote(self, node: NodeId, task: Task, budget: Budget) -> Result | Again:
+        assert not isinstance(task, RangesTask)
         left = self._deadline - asyncio.get_running_loop().time()
         if left <= 0:
             raise TimeoutError

@@ -6,7 +6,7 @@ never decodes them.
 """
 
 from functools import cached_property
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -29,12 +29,14 @@ __all__ = [
     "ExpandTask",
     "HistoryResult",
     "HistoryTask",
+    "IdRange",
     "LoadResult",
     "LoadTask",
     "LocateResult",
     "LocateTask",
     "Located",
     "OwnersTask",
+    "RangesTask",
     "Result",
     "ScanResult",
     "ScanTask",
@@ -239,11 +241,34 @@ class OwnersTask(msgspec.Struct, array_like=True, frozen=True, tag=7):
         _require_pairs(self.partitions, self.keys)
 
 
-Task = LoadTask | LocateTask | ScanTask | CountTask | ExpandTask | HistoryTask | OwnersTask
+class IdRange(NamedTuple):
+    """The entities of a partition with ``after < id <= last``. An empty ``after`` is no bound."""
+
+    partition: Partition
+    after: EntityId
+    last: EntityId
+
+
+class RangesTask(NamedTuple):
+    """Reads very short id ranges, which are ascending. The result is a ScanResult.
+
+    It is no message, and so can run only on the server that makes it.
+    """
+
+    kind: Kind
+    ranges: list[IdRange]
+
+    @property
+    def partitions(self) -> list[Partition]:
+        return [partition for partition, _, _ in self.ranges]
+
+
+_SentTask = LoadTask | LocateTask | ScanTask | CountTask | ExpandTask | HistoryTask | OwnersTask
+Task = _SentTask | RangesTask
 
 
 class TaskRequest(msgspec.Struct, array_like=True, frozen=True):
-    task: Task
+    task: _SentTask
     point: ReadPoint
     budget: Budget
     timeout_ms: Milliseconds

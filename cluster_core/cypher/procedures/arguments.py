@@ -124,9 +124,9 @@ async def elements_of(call: Invocation, of: Of, given: Datum) -> list[Datum]:
 
 async def _resolved(call: Invocation, of: Of, items: list[Datum]) -> list[Element]:
     kind = Kind.NODE if of == "nodes" else Kind.RELATIONSHIP
-    for item in items:
-        if not kind_of(item) & (kind | Kind.INTEGER | Kind.STRING):
-            raise type_error(f"expected {kind} or its id, not {kind_of(item)}")
+    for given in dict.fromkeys(map(kind_of, items)):
+        if not given & (kind | Kind.INTEGER | Kind.STRING):
+            raise type_error(f"expected {kind} or its id, not {given}")
     known: dict[int | str, Element | None] = {}
     if numbers := [it for it in items if type(it) is int]:
         matches = await call.store.by_integer_id(of, numbers)

@@ -5,7 +5,9 @@ statement every read enters the read set, whether or not it finds anything.
 """
 
 import asyncio
+from bisect import insort
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing
 from functools import cached_property, partial
 from itertools import compress, filterfalse, repeat
 from operator import not_
@@ -57,9 +59,8 @@ from cluster_core.scan.scatter_gather import (
     Hop,
     ScatterGather,
     decode_rows,
-    together,
 )
-from cluster_core.scan.tasks import Stored, Task
+from cluster_core.scan.tasks import IdRange, Stored, Task
 
 __all__ = ["KINDS", "SnapshotReader", "Take"]
 
@@ -71,8 +72,6 @@ KINDS: Final = {"nodes": VERTEX, "edges": EDGE}
 
 PAGE_MAX: Final = 2_000
 """Entities per page of a scan. A page is sorted without yielding to the event loop."""
-RANGES_AT_ONCE: Final = 32
-"""Concurrent range scans of a lookup by integer ids."""
 LOAD_SIZE_FACTOR: Final = 8
 """Records that are loaded together may take this many times ``query_bytes_max``."""
 UNUSED_KEYS_MAX: Final = 20_000
@@ -566,32 +565,32 @@ class SnapshotReader:
         return await _decoded(records)
 
     async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:
-        """The entities with each of these integer ids."""
+        """The entities with each of these integer ids, in the order of a scan."""
         found: dict[int, list[Entity]] = {number: [] for number in ids}
         if not found:
             return found
         gather, partitions = await self._reading(), self._reads.partitions
         ranges = (
-            (number, home) for number in found for home in candidate_partitions(number, partitions)
+            IdRange(home, *entity_id_range(number))
+            for number in found
+            for home in candidate_partitions(number, partitions)
         )
         most, size = LOAD_SIZE_FACTOR * self._limits.query_bytes_max, 0
-        for some in in_chunks(ranges, RANGES_AT_ONCE):
-            scanned = await together(
-                [
-                    scans.id_range(gather, kind, home, *entity_id_range(number))
-                    for number, home in some
-                ]
-            )
-            self._require_whole(gather)
-            size += sum(len(one.record) for records in scanned for one in records)
-            if size > most:
-                detail = f"a statement may read {most} bytes of records at a time"
-                raise TooLarge.beyond("query_bytes_max", most, detail)
-            for (number, home), records in zip(some, scanned, strict=True):
-                entities = [it for it in await decode_rows(records) if integer_id_of(it) == number]
-                found[number] += entities
+        place_of = partial(scans.entity_position, gather=gather)
+        async with aclosing(scans.id_ranges(gather, kind, ranges)) as pages:
+            async for records in pages:
+                self._require_whole(gather)
+                if (size := size + sum(len(one.record) for one in records)) > most:
+                    detail = f"a statement may read {most} bytes of records at a time"
+                    raise TooLarge.beyond("query_bytes_max", most, detail)
+                entities = [it for it in await decode_rows(records) if integer_id_of(it) in found]
+                for entity in entities:
+                    sharing = found[integer_id_of(entity)]
+                    if entity.digest not in [it.digest for it in sharing]:  # ranges may repeat
+                        insort(sharing, entity, key=place_of)
                 if self.read_tracker is not None:
-                    self.read_tracker.entities(kind, ((one.digest, home) for one in entities))
+                    places = ((it.digest, scans.home_of(it, gather)) for it in entities)
+                    self.read_tracker.entities(kind, places)
         if self.read_tracker is not None and not all(found.values()):
             self.read_tracker.search(kind, (), None)  # a read set cannot hold a range of ids
             self.read_tracker.has_missed_id = True

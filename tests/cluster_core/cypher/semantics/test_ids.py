@@ -6,6 +6,7 @@ import random
 import pytest
 import pytest_asyncio
 
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.partitions import Partitions
 from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
@@ -16,7 +17,10 @@ from cluster_core.cypher.semantics.ids import (
     integer_id,
     integer_id_of,
 )
-from cluster_core.errors import Conflict
+from cluster_core.errors import Conflict, TooLarge
+from cluster_core.scan import scans
+from cluster_core.scan.scatter_gather import ScatterGather
+from tests.cluster_core.single_node import single_node
 from tests.fuzz.runs import serving
 
 pytestmark = [
@@ -129,6 +133,39 @@ async def test_a_lookup_does_not_scan_the_graph(cluster):
         result = await cluster.execute_cypher(statement, {"id": number}, integer_ids=True)
         assert len(result.rows) == count
         assert result.scanned < COUNT / 4
+
+
+@pytest.mark.parametrize("pattern", ["(x:A)", "()-[x:T]->()"])
+@pytest.mark.parametrize("bytes_left", [0, 1_000], ids=["whole", "resumed"])
+async def test_many_ids_share_their_tasks(cluster, monkeypatch, pattern, bytes_left):
+    known = await rows(cluster, f"MATCH {pattern} RETURN id(x), x.i")
+    tasks, ask = [], ScatterGather.ask
+
+    async def counted(gather, node, task, kind, *_):
+        tasks.append(task)
+        return await ask(gather, node, task, kind, bytes_left)
+
+    monkeypatch.setattr(ScatterGather, "ask", counted)
+    procedure = "get($ids) YIELD node" if pattern == "(x:A)" else "rels($ids) YIELD rel"
+    statement = f"CALL apoc.nodes.{procedure} AS x RETURN id(x), x.i"
+    assert await rows(cluster, statement, ids=[number for number, _ in known]) == known
+    assert COUNT / 50 < len(tasks) < COUNT / 2 if bytes_left else len(tasks) < 5
+
+
+async def test_ids_of_one_range_find_its_element_once(cluster, monkeypatch):
+    monkeypatch.setattr(scans, "CHUNK", 1)
+    ((number,),) = await rows(cluster, "MATCH (a:A {i: 1}) RETURN id(a)")
+    statement = "UNWIND $ids AS id MATCH (x) WHERE id(x) = id RETURN x.i"
+    assert await rows(cluster, statement, ids=[number ^ home for home in range(64)]) == [[1]]
+
+
+async def test_missing_ids_count_toward_the_scan_limit():
+    config = ClusterConfig(partition_count=2, limits=LimitConfig(query_scanned_max=100))
+    statement = "MATCH (x) WHERE id(x) IN $ids RETURN x"
+    async with single_node(config) as node:
+        assert await rows(node, statement, ids=[n << 20 for n in range(50)]) == []
+        with pytest.raises(TooLarge, match="may scan 100"):
+            await rows(node, statement, ids=[n << 20 for n in range(200)])
 
 
 async def test_one_cached_plan_serves_both_modes(cluster):
