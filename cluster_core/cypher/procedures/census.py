@@ -9,6 +9,7 @@ from collections.abc import (
     AsyncGenerator,
     Awaitable,
     Callable,
+    Collection,
     Iterable,
     Iterator,
     Mapping,
@@ -46,6 +47,7 @@ __all__ = [
 
 Group = tuple[tuple[str, ...], ...]
 """The labels of a node; or the type of a relationship, and optionally the labels of its ends."""
+_Consumer = Callable[[Sequence[Mapping[str, Datum]]], Awaitable[None]]
 
 PAGE: Final = 200
 _ROWS_PER_WORK: Final = 40
@@ -84,10 +86,15 @@ class Tally:
 
 
 @asynccontextmanager
-async def census_of(call: Invocation) -> AsyncGenerator[Census]:
+async def census_of(
+    call: Invocation, labels: Collection[str] | None = None
+) -> AsyncGenerator[Census]:
+    """Open a census that will read the nodes with some ``labels``, or the whole graph."""
     store, view = call.store, None
-    stats = await store.graph_stats((), ())
-    if store.wants_columns(cost := stats.nodes[None].count + stats.edges[None].count):
+    stats = await store.graph_stats(labels or (), ())
+    whole = stats.nodes[None], stats.edges[None]
+    samples = whole if labels is None else [stats.nodes[label] for label in labels]
+    if store.wants_columns(cost := sum(sample.count for sample in samples)):
         view = call.view or await store.columns(cost, (), call.spend)
     try:
         yield Census(call, None if view is None or view.generation.omits_edges else view)
@@ -145,6 +152,26 @@ class Census:
                 statement = f"MATCH {pattern} UNWIND keys(e) AS key RETURN DISTINCT key"
                 keys.update(key for (key,) in await self.call.rows_of(statement))
         return keys
+
+    async def read_properties(self, label: str, keys: tuple[str, ...], add: _Consumer) -> None:
+        """Pass the properties of a label's nodes to ``add``, in pages and in the store's order.
+
+        Only ``keys`` need be among them. If the cache fails, the pages start again.
+        """
+
+        async def from_cache(view: GraphView) -> bool:
+            view.reads.search(True, (label,), None)
+            async for nodes in cached_sample(view, table := view.vertices, (label,), -1):
+                async with aclosing(view.properties(table, view.rows(table, nodes), keys)) as runs:
+                    async for _, decoded in runs:
+                        await add(decoded)
+            return True
+
+        if self._view and self._view.generation.held is None and await self.cached(from_cache):
+            return
+        async with aclosing(sampled(self.call, Search("nodes", (label,)))) as pages:
+            async for page in pages:
+                await add([node.current_properties() for node in page])
 
     async def connections(self) -> Counter[Group] | None:
         """Count all relationships by their types and ends. Return None without the cache."""

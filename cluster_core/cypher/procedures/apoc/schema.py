@@ -1,7 +1,6 @@
 """``apoc.schema``: lists, tests and asserts indexes and constraints, and the values of a key."""
 
-from collections.abc import Hashable
-from contextlib import aclosing
+from collections.abc import Hashable, Mapping, Sequence
 from functools import partial
 from itertools import product
 from typing import Final
@@ -9,7 +8,7 @@ from typing import Final
 from cluster_core.common.security.actions import SCHEMA_LISTINGS
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures.arguments import option, present, strings
-from cluster_core.cypher.procedures.census import sampled
+from cluster_core.cypher.procedures.census import census_of
 from cluster_core.cypher.procedures.indexes import constraint_type
 from cluster_core.cypher.procedures.signatures import (
     Calls,
@@ -23,7 +22,7 @@ from cluster_core.cypher.requirements import Requirements
 from cluster_core.cypher.schema.index_creation import declare
 from cluster_core.cypher.semantics.comparison import equivalence_key
 from cluster_core.cypher.semantics.sizes import require_room, weight
-from cluster_core.cypher.store import Index, Search, Store
+from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["FUNCTIONS", "TABLE"]
@@ -89,16 +88,19 @@ async def _distinct(call: Invocation, label: Datum, key: Datum) -> Records:
     keys_by_label = await _indexed_keys(call, label, key) if is_open else {label: [key]}
     values: dict[Hashable, Datum] = {}
     size = 0
-    for name, keys in sorted(keys_by_label.items()):
-        async with aclosing(sampled(call, Search("nodes", (name,)))) as pages:
-            async for page in pages:
-                found = (node.current_properties().get(it) for node in page for it in keys)
-                for value in (it for it in found if it is not None):
-                    await call.spend((own := weight(value)) // 48 + 1)
-                    if (same := equivalence_key(value)) not in values:
-                        values[same] = value
-                        require_room(size := size + own)
-                        call.keep(2 * own)
+
+    async def add(keys: Sequence[str], page: Sequence[Mapping[str, Datum]]) -> None:
+        nonlocal size
+        for value in [it for node in page for it in map(node.get, keys) if it is not None]:
+            await call.spend((own := weight(value)) // 48 + 1)
+            if (same := equivalence_key(value)) not in values:
+                values[same] = value
+                require_room(size := size + own)
+                call.keep(2 * own)
+
+    async with census_of(call, keys_by_label) as census:
+        for name, keys in sorted(keys_by_label.items()):
+            await census.read_properties(name, tuple(keys), partial(add, keys))
     return [[list(values.values())]]
 
 

@@ -1,5 +1,6 @@
 """Tests of the procedures that read, and of streaming, memory and access for all procedures."""
 
+import math
 from collections import defaultdict
 from contextlib import contextmanager
 from itertools import count
@@ -9,9 +10,10 @@ import pytest_asyncio
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.coordinator.statements.execution.store import cache_access
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import FUNCTIONS
-from cluster_core.cypher.procedures import PROCEDURES, Procedure, register, unregister
+from cluster_core.cypher.procedures import PROCEDURES, Procedure, census, register, unregister
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
 from cluster_core.cypher.procedures.signatures import built_in
 from cluster_core.cypher.values import Kind
@@ -156,6 +158,19 @@ async def test_type_properties_tell_which_are_mandatory(town):
         [":`KNOWS`", "since", ["Long"], True],
         [":`LIVES_IN`", None, None, False],
     ]
+
+
+async def test_distinct_values_have_one_order_in_the_cache_and_the_store(monkeypatch):
+    statement = "CALL apoc.schema.properties.distinct('A', 'v') YIELD value RETURN value"
+    async with single_node(ClusterConfig(partition_count=4)) as node:
+        await rows_of(node, "UNWIND range(0, 59) AS i CREATE (:A {v: i % 20}), (:A), (:B {v: -1})")
+        await rows_of(node, "MATCH (n:A {v: 0}) SET n.v = [date('2020-01-01')]")
+        monkeypatch.setattr(cache_access, "CACHED_COST_MIN", math.inf)
+        assert len(expected := await value_of(node, statement)) == 20
+        monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
+        await rows_of(node, "MATCH (n:A) RETURN count(n.v)")
+        monkeypatch.setattr(census, "sampled", None)
+        assert await value_of(node, statement) == expected
 
 
 async def test_indexes_are_listed_with_the_values_of_their_property(town):
