@@ -28,7 +28,8 @@ _TOKEN: Final = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE_OR_QUOTE: Final = re.compile(r'\\(.)|"', re.DOTALL)
-_LONG_NUMBER: Final = re.compile(r"[0-9]{19}")
+_LONG_NUMBER: Final = re.compile(r"[0-9](?<![.0-9][0-9])[0-9]{18}")
+"""The start of a number that may exceed 64 bits. The digits of a fraction do not count."""
 _NUMBERS: Final = {"+Infinity": "Infinity", "+INF": "Infinity", "-INF": "-Infinity"}
 
 

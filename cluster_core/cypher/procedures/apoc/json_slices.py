@@ -33,7 +33,7 @@ class SlicedParser:
 
     async def parse(self, text: str, level: int = 0) -> Datum:
         """Raises CypherError and TooLarge. Only standard JSON can be divided."""
-        members = self._members(text) if len(text) > _SLICE_BYTES and level < _LEVELS_MAX else None
+        members = None if self.is_whole(text) or level >= _LEVELS_MAX else self._members(text)
         if members is None:
             value = parse_json(self._call.meter, text)
             require_room((size := weight(value)) - ITEM_BYTES)
@@ -53,6 +53,10 @@ class SlicedParser:
             return dict(zip(members, values, strict=True))
         self._keep(-borrowed)
         return values
+
+    def is_whole(self, text: str) -> bool:
+        """Return True if ``text`` is parsed as one value, and so has the size limit of one."""
+        return len(text) <= _SLICE_BYTES
 
     def release(self) -> None:
         self._keep(-self._kept_bytes)

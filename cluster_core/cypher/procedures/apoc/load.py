@@ -90,8 +90,9 @@ async def _values_in(
     value = await _selected(call, value, steps) if steps else value
     is_of_maps = type(value) is list and (not value or type(value[0]) is dict)
     values: list[Datum] = value[1:] if piece.is_run else value if is_of_maps else [value]
-    for item in values:  # The document may exceed the limit of a value; a row may not.
-        await call.spend(weight(item) // 64)
+    if steps or not parser.is_whole(piece.text):
+        for item in values:  # The document may exceed the limit of a value; a row may not.
+            await call.spend(weight(item) // 64)
     return values
 
 
