@@ -10,7 +10,6 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import chain
 from typing import Final
 from unicodedata import category
 
@@ -21,6 +20,7 @@ __all__ = ["LINE_TERMINATORS", "Anchors", "as_look_around"]
 LINE_TERMINATORS: Final = "\n\r\x85\u2028\u2029"
 _TERMINATOR: Final = f"\r\n|[{LINE_TERMINATORS}]"
 _BMP_LAST: Final = "\uffff"
+_ASCII_PADDING: Final = "".join("w" if re.match(r"\w", chr(it)) else " " for it in range(128))
 _BASE: Final = r"[\p{L}\p{Nd}](?<![\U00010000-\U0010ffff])"
 _WORD_BEFORE: Final = rf"[\p{{L}}\p{{Nd}}_]|{_BASE}[\p{{Mn}}]+"
 _WORD_AFTER: Final = rf"[\p{{L}}\p{{Nd}}_]|\p{{Mn}}(?<={_BASE}[\p{{Mn}}]+)"
@@ -40,15 +40,18 @@ class Anchors:
         return (self.line_start, self.line_end, self.boundary) != (None, None, None)
 
     def padded(self, text: str) -> str:
-        before = [" "] * len(text) if self.boundary is None else list(self._word_padding(text))
-        after = before.copy()
+        padded = [" "] * (3 * len(text))
+        padded[1::3] = text
+        if self.boundary is not None:
+            words = text.translate(_ASCII_PADDING) if text.isascii() else self._word_padding(text)
+            padded[::3] = padded[2::3] = list(words)
         for _, end in _terminators(text, self.line_start):
             if end < len(text):  # no line starts at the end of the text
-                after[end - 1] = "\n"
+                padded[3 * end - 1] = "\n"
         for start, end in _terminators(text, self.line_end):
             if end == len(text) or "m" in (self.line_end or ""):
-                before[start] = "\n"
-        return "".join(chain.from_iterable(zip(before, text, after, strict=True)))
+                padded[3 * start] = "\n"
+        return "".join(padded)
 
     def _word_padding(self, text: str) -> Iterator[str]:
         if self.boundary == "U":
