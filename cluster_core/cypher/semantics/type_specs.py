@@ -101,6 +101,10 @@ class TypeSpec:
         return "ANY" in self.names, len(keys), keys, self.nullable
 
     def __str__(self) -> str:
+        return self._text
+
+    @cached_property
+    def _text(self) -> str:
         suffix = "" if self.nullable else " NOT NULL"
         names = (f"LIST<{it.lists[0]}>" if it.lists else min(it.names) for it in self.members)
         return " | ".join(it + suffix for it in names) or ("NULL" if self.nullable else "NOTHING")
