@@ -191,6 +191,9 @@ def _compile(encoded: bytes) -> Predicate:
 
 _small: Final = lru_cache(maxsize=256)(_compile)
 _large: Final = lru_cache(maxsize=4)(_compile)
+"""Saves a traversal from recompiling 10,000 literals (10 ms) at each hop. Only a few large
+conditions are kept, because each may take megabytes.
+"""
 
 
 def required_names(encoded: bytes) -> tuple[str, ...]:
@@ -208,8 +211,3 @@ def _required_names(encoded: bytes) -> tuple[str, ...]:
         and condition.op == "exists"
         and condition.value is not False
     )
-
-
-"""Saves a traversal from recompiling 10,000 literals (10 ms) at each hop. Only a few large
-conditions are kept, because each may take megabytes.
-"""
