@@ -41,6 +41,8 @@ if TYPE_CHECKING:
         Resolved,
         SlowReader,
     )
+    from cluster_core.graph.model.uuids import UuidValue
+    from cluster_core.graph.model.vectors import VectorValue
     from cluster_core.graph.requests.operations import (
         BatchOperation,
         CreateEdge,
@@ -129,6 +131,8 @@ __all__ = [
     "Traverse",
     "UpdateEdge",
     "UpdateNode",
+    "UuidValue",
+    "VectorValue",
     "Vertex",
     "cid_text",
     "parse_cid",
@@ -140,6 +144,8 @@ _HOMES: Final = (
     "cluster_core.server.diagnostics",
     "cluster_core.graph.model.events",
     "cluster_core.graph.model.cid",
+    "cluster_core.graph.model.uuids",
+    "cluster_core.graph.model.vectors",
     "cluster_core.graph.model.entities",
     "cluster_core.graph.requests.operations",
     "cluster_core.graph.evaluation.keyed_operations",

@@ -1,7 +1,7 @@
 """Cypher values and types: nodes, relationships, paths, and their Python representation.
 
 Null, booleans, numbers, strings, bytes, lists and maps are exactly Python's built-in types, and are
-never mutated. Links, temporal values and points use the classes of stored properties. Python's
+never mutated. The other scalars use the classes of stored properties. Python's
 ``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.semantics.comparison`.
 """
 
@@ -22,7 +22,9 @@ from cluster_core.graph.model.temporal import (
     LocalTime,
     Time,
 )
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link, Value
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "KINDS",
@@ -225,12 +227,15 @@ class Kind(Flag):
     DATETIME = auto()
     DURATION = auto()
     POINT = auto()
+    VECTOR = auto()
+    UUID = auto()
 
     NUMBER = INTEGER | FLOAT
     ELEMENT = NODE | RELATIONSHIP
     INSTANT = DATE | LOCAL_TIME | TIME | LOCAL_DATETIME | DATETIME
     TEMPORAL = INSTANT | DURATION
-    ANY = BOOLEAN | NUMBER | STRING | BYTES | LINK | LIST | MAP | ELEMENT | PATH | TEMPORAL | POINT
+    SCALAR = BOOLEAN | NUMBER | STRING | BYTES | LINK | TEMPORAL | POINT | VECTOR | UUID
+    ANY = SCALAR | LIST | MAP | ELEMENT | PATH
 
     def __str__(self) -> str:
         """Format for a message: ``an integer or a float``."""
@@ -240,7 +245,7 @@ class Kind(Flag):
         return (f"{', '.join(others)} or {last}" if others else last).replace("_", " ")
 
 
-_NOUNS: Final = {Kind.INTEGER: "an integer", Kind.BYTES: "bytes"}
+_NOUNS: Final = {Kind.INTEGER: "an integer", Kind.BYTES: "bytes", Kind.UUID: "a UUID"}
 
 KINDS: Final[dict[type, Kind]] = {
     NoneType: Kind.ANY,
@@ -262,6 +267,8 @@ KINDS: Final[dict[type, Kind]] = {
     DateTime: Kind.DATETIME,
     Duration: Kind.DURATION,
     Point: Kind.POINT,
+    VectorValue: Kind.VECTOR,
+    UuidValue: Kind.UUID,
 }
 
 

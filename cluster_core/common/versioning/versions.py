@@ -41,6 +41,9 @@ V0_10_SECURED_OPENING: Final = 14
 V0_10_GENERATED_SECRET: Final = 14
 """A secured cluster without a configured secret refuses the public key."""
 
+V0_10_VECTORS_AND_UUIDS: Final = 14
+"""``VECTOR`` and ``UUID`` values may be stored and sent, and constraints may name their types."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

@@ -44,6 +44,7 @@ from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     check_keyed_operation,
 )
+from cluster_core.graph.model.value_gate import check_values
 from cluster_core.graph.requests.fingerprints import (
     fingerprint,
 )
@@ -127,6 +128,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
+        check_values(operation, self._router.cluster_version())
         admitted = self._enter(1)
         try:
             item: Item | OperationResult | None
@@ -162,6 +164,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one keyed operation. It is always forwarded, never redirected."""
         check_keyed_operation(asked, self._limits)
+        check_values(asked, self._router.cluster_version())
         if idempotency_key is not None:
             try:
                 done = await self.transaction(
@@ -195,6 +198,7 @@ class Writes:
         An operation that uses a ref waits for the operation that defines it.
         """
         check_batch(operations, self._limits)
+        check_values(operations, self._router.cluster_version())
         cost = min(len(operations), BATCH_COST_MAX)
         is_paced, began = len(operations) > FEW_EDGES, now()
         admitted = self._enter(cost, is_paced=is_paced)
@@ -222,6 +226,7 @@ class Writes:
 
         Raises the error of the first failed operation, with its ``index``.
         """
+        check_values(operations, self._router.cluster_version())
         admitted, began = self._enter(len(operations)), now()
         try:
             result = await self._transactions.execute(

@@ -114,6 +114,7 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
         scope.info.uses.append(slot)
         return Slot(slot, start=call.start, end=call.end)
     scope.info.has_guards |= function.is_guard
+    scope.info.builds_vector_or_uuid |= function.gives in (Kind.VECTOR, Kind.UUID)
     return _with_arguments(call, function, scope, lift)
 
 

@@ -70,6 +70,8 @@ class StatementInfo:
     uses_positions: bool = False
     has_guards: bool = False
     """It calls a function or procedure for the error that this may raise."""
+    builds_vector_or_uuid: bool = False
+    """For the version gate of these types."""
     queries: list[Query] = field(default_factory=list)
     """The statement and its subqueries, each after those that it contains."""
     segment_slots: dict[int, int] = field(default_factory=dict)

@@ -20,6 +20,8 @@ from cluster_core.cypher.functions import (
     similarity,
     strings,
     times,
+    uuids,
+    vectors,
 )
 from cluster_core.cypher.functions.aliases import ALIASES, aliased
 from cluster_core.cypher.functions.signatures import (
@@ -47,7 +49,7 @@ FUNCTIONS: Final[dict[str, Function]] = {
     for function in subject.TABLE
 }
 FUNCTIONS.update((it.name.lower(), it) for it in (*similarity.TABLE, *apoc.TABLE, *gds.TABLE))
-FUNCTIONS.update((it.name.lower(), it) for it in namespaces.TABLE)
+FUNCTIONS.update((it.name.lower(), it) for it in (*namespaces.TABLE, *uuids.TABLE, *vectors.TABLE))
 FUNCTIONS.update(aliased(FUNCTIONS))
 AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}
 AGGREGATES.update(aliased(AGGREGATES))

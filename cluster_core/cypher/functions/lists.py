@@ -59,7 +59,7 @@ _SEQUENCE: Final = Kind.LIST | Kind.STRING
 _constant_time: Final = partial(Function, is_constant_time=True)
 
 TABLE: Final = (
-    _constant_time("size", (_SEQUENCE | Kind.BYTES,), Kind.INTEGER, body=len),
+    _constant_time("size", (_SEQUENCE | Kind.BYTES | Kind.VECTOR,), Kind.INTEGER, body=len),
     _constant_time(
         "cardinality", (Kind.LIST | Kind.MAP | Kind.PATH,), Kind.INTEGER, body=_cardinality
     ),

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.types import Digest
+from cluster_core.common.versioning.versions import V0_10_VECTORS_AND_UUIDS
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.semantics.coercion import coerced
@@ -50,6 +51,8 @@ class FunctionContext:
     database: str = DATABASE
     key_reads: set[Callable[[str], bool]] = field(default_factory=set)
     """Each tests for a read of a property by a caller, or by an inner statement that has run."""
+    cluster_version: int = V0_10_VECTORS_AND_UUIDS
+    """Only the coordinator of a statement sets it, and so guards the servers that it asks."""
 
 
 class Meter(Protocol):

@@ -12,6 +12,7 @@ from cluster_core.cypher.parser.numbers import number_of
 from cluster_core.cypher.parser.pattern_parser import PATH_OPENERS, SHORTEST, PatternParser
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.parser.types import type_spec
+from cluster_core.cypher.parser.vector_calls import VECTOR_CALLS, vector_arguments
 
 __all__ = ["ExpressionParser", "precedence"]
 
@@ -244,6 +245,11 @@ class ExpressionParser(PatternParser):
             return self._trim()
         if name == "normalize" and self.key != ")":
             return self._normalize()
+        if name in VECTOR_CALLS:
+            return expressions.Call(name, vector_arguments(self, name, self.expression))
+        if name == "uuid" and self.accept(")"):
+            random = expressions.Call("randomuuid", [], start=self.tokens[self.position - 1].start)
+            return expressions.Call(name, [random])
         distinct = self.accept("DISTINCT")
         is_quantifier = self.sees("ALL", "(") and self.keys[self.position + 3] == "IN"
         if not (distinct or is_quantifier):

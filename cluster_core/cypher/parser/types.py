@@ -6,9 +6,10 @@ from typing import Final
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser.token_stream import TokenStream
 from cluster_core.cypher.semantics import type_specs
-from cluster_core.cypher.semantics.type_specs import TypeSpec, list_of, simple, union
+from cluster_core.cypher.semantics.type_specs import TypeSpec, list_of, simple, union, vector
+from cluster_core.graph.model.vectors import COORDINATE_FORMATS, DIMENSION_MAX
 
-__all__ = ["type_spec"]
+__all__ = ["coordinate_type", "type_spec"]
 
 _SYNONYMS: Final = {
     "BOOLEAN": ("BOOL",),
@@ -33,8 +34,14 @@ _BY_PHRASE: Final = {
 _BY_KEYS: Final = {tuple(phrase.split()): spec for phrase, spec in _BY_PHRASE.items()}
 _WORDS_MAX: Final = max(map(len, _BY_KEYS))
 _LISTS: Final = ("LIST", "ARRAY")
-_FIRST_WORDS: Final = frozenset((*_LISTS, *(keys[0] for keys in _BY_KEYS)))
+_FIRST_WORDS: Final = frozenset((*_LISTS, "VECTOR", *(keys[0] for keys in _BY_KEYS)))
 _TYPE_NESTING: Final = 2
+_COORDINATE_TYPES: Final = {
+    **{name: name for name in COORDINATE_FORMATS},
+    **{name.replace("INTEGER", "INT"): name for name in COORDINATE_FORMATS},
+    **dict.fromkeys(("INTEGER", "INT"), "INTEGER64"),
+    "FLOAT": "FLOAT64",
+}
 
 
 def type_spec(parser: TokenStream, bars: Container[int] = ()) -> TypeSpec:
@@ -45,7 +52,7 @@ def type_spec(parser: TokenStream, bars: Container[int] = ()) -> TypeSpec:
     while _continues_union(parser, bars):
         parser.take()
         members.append(_member(parser))
-    if len({it.nullable for it in members if it.names or it.lists}) > 1:
+    if len({it.nullable for it in members if it.members}) > 1:
         message = "the types of a union must either all be nullable, or all be NOT NULL"
         raise syntax_error("UnexpectedSyntax", message, start)
     return union(members)
@@ -56,9 +63,15 @@ def _continues_union(parser: TokenStream, bars: Container[int]) -> bool:
     if parser.key != "|":
         return False
     word, following = parser.tokens[parser.position + 1 : parser.position + 3]
-    if word.key not in _FIRST_WORDS or following.key in ("(", "."):
+    is_call = following.key == "(" and not _has_dimension(parser, parser.position + 1)
+    if word.key not in _FIRST_WORDS or is_call or following.key == ".":
         return False
     return parser.position not in bars or (word.text == word.key != "NULL")
+
+
+def _has_dimension(parser: TokenStream, position: int) -> bool:
+    """Tell the type ``VECTOR(3…`` from a call, whose first argument is never a number."""
+    return parser.keys[position] == "VECTOR" and parser.tokens[position + 2].text.isdecimal()
 
 
 def _member(parser: TokenStream) -> TypeSpec:
@@ -71,6 +84,8 @@ def _member(parser: TokenStream) -> TypeSpec:
         parser.take()
         parser.expect("<")
         found = list_of(_enclosed(parser))
+    elif parser.accept("VECTOR"):
+        found = _vector(parser)
     else:
         found = _named(parser)
     found = _with_nullability(parser, found)
@@ -89,6 +104,35 @@ def _enclosed(parser: TokenStream) -> TypeSpec:
     return found
 
 
+def _vector(parser: TokenStream) -> TypeSpec:
+    """Parse ``<type>``, ``(dimension)``, both, neither, or ``(dimension, type)``."""
+    coordinates = dimension = None
+    if parser.accept("<"):
+        coordinates = coordinate_type(parser)
+        parser.expect(">")
+    if parser.accept("("):
+        digits = parser.token.text
+        if not (digits.isdecimal() and len(digits) < 10 and 0 < int(digits) <= DIMENSION_MAX):
+            raise parser.unexpected(f"a dimension from 1 to {DIMENSION_MAX}")
+        dimension = int(parser.take().text)
+        if coordinates is None and parser.accept(","):
+            coordinates = coordinate_type(parser)
+        parser.expect(")")
+    return vector(coordinates, dimension)
+
+
+def coordinate_type(parser: TokenStream) -> str:
+    """Parse the coordinate type of a vector. A coordinate is never null, whether stated or not."""
+    if parser.accept("SIGNED", "INTEGER"):
+        found = "INTEGER64"
+    elif parser.key in _COORDINATE_TYPES:
+        found = _COORDINATE_TYPES[parser.take().key]
+    else:
+        raise parser.unexpected(f"a coordinate type: {', '.join(COORDINATE_FORMATS)}")
+    _accept_not_null(parser)
+    return found
+
+
 def _named(parser: TokenStream) -> TypeSpec:
     for count in range(_WORDS_MAX, 0, -1):
         keys = tuple(parser.keys[parser.position : parser.position + count])
@@ -99,4 +143,8 @@ def _named(parser: TokenStream) -> TypeSpec:
 
 
 def _with_nullability(parser: TokenStream, spec: TypeSpec) -> TypeSpec:
-    return spec.not_null() if parser.accept("!") or parser.accept("NOT", "NULL") else spec
+    return spec.not_null() if _accept_not_null(parser) else spec
+
+
+def _accept_not_null(parser: TokenStream) -> bool:
+    return parser.accept("!") or parser.accept("NOT", "NULL")

@@ -14,8 +14,6 @@ __all__ = ["NO_DEFAULT_LANGUAGE", "advice_at", "advice_on"]
 
 _BEGINNING: Final = ""
 NO_DEFAULT_LANGUAGE: Final = "DEFAULT LANGUAGE is not supported: Cypher 25 needs no prefix"
-_NO_VECTORS: Final = "Cypher 25's VECTOR type is not supported: use a list of numbers"
-_NO_UUIDS: Final = "Cypher 25's UUID type is not supported: use a string, such as randomUUID()"
 
 _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "write CREATE INDEX FOR (n:Label) ON (n.key), or CREATE CONSTRAINT FOR (n:Label) REQUIRE n.key"
@@ -27,8 +25,6 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "write CALL { … } IN TRANSACTIONS after LOAD CSV": (("USING", "PERIODIC"),),
     "a label or type from a parameter is written :$($name)": ((":", PARAMETER),),
     "GROUP BY follows the columns of RETURN or WITH": (("GROUP", "BY"),),
-    _NO_VECTORS: tuple(product((":", "TYPED", "<", "|"), ("VECTOR",))),
-    _NO_UUIDS: tuple(product((":", "TYPED", "<", "|"), ("UUID",))),
     "Cypher 25's graph types are not supported: write CREATE CONSTRAINT": (("CURRENT", "GRAPH"),),
     "Cypher 25's string interpolation is not supported: join the parts with +": (("S", STRING),),
     NO_DEFAULT_LANGUAGE: (("DEFAULT", "LANGUAGE"),),
@@ -52,8 +48,6 @@ _NAMES: Final = {
     "gds.": "only a part of GDS is available; CALL gds.list() lists it",
     "genai.": "compute embeddings in the application, and pass them as parameters",
     "ai.": "Cypher 25's ai.* is not supported: call the model from the application",
-    **dict.fromkeys(("vector(", "vector_"), _NO_VECTORS),
-    **dict.fromkeys(("uuid(", "uuid."), _NO_UUIDS),
     "graph.": "there are no composite databases",
     "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",
     "dbms.setDefaultDatabase": "write ALTER USER … SET HOME DATABASE for each user",

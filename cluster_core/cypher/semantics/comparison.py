@@ -26,7 +26,9 @@ from cluster_core.graph.model.temporal import (
     LocalTime,
     Time,
 )
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "BY_OPERATOR",
@@ -122,6 +124,8 @@ def _comparison(holds: Callable[[Any, Any], bool]) -> Callable[[Datum, Datum], b
             return holds(left.order(), right.order())
         if kind in _STRUCTURAL:
             return holds(sort_key(left), sort_key(right))
+        if kind is UuidValue:  # only <= and >= have an answer, and only for equal values
+            return True if left == right and holds(0, 0) else None
         if kind is not list and kind is not dict:
             return None
         first, second = _difference(left, right) or (0, 0)
@@ -215,25 +219,27 @@ class Members:
 
 # Orderability
 
-_END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 16, 17
+_END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 18, 19
 
 _SELF_ORDERED: Final = ({str}, {int})
 _SORTED_BY: Final[dict[type, tuple[int, Callable[[Any], Any]]]] = {
     Node: (1, lambda node: node.id),
     Relationship: (2, lambda relationship: (relationship.id, relationship.source.id)),
     Path: (4, lambda path: (path.nodes[0].id, *(each.id for each in path.relationships))),
-    Point: (5, Point.order),
-    DateTime: (6, DateTime.order),
-    LocalDateTime: (7, LocalDateTime.order),
-    Date: (8, Date.order),
-    Time: (9, Time.order),
-    LocalTime: (10, LocalTime.order),
-    Duration: (11, Duration.order),
-    Link: (12, bytes),
-    bytes: (13, bytes),
-    str: (14, str),
-    bool: (15, bool),
-    NoneType: (18, bool),
+    VectorValue: (5, VectorValue.order),
+    Point: (6, Point.order),
+    DateTime: (7, DateTime.order),
+    LocalDateTime: (8, LocalDateTime.order),
+    Date: (9, Date.order),
+    Time: (10, Time.order),
+    LocalTime: (11, LocalTime.order),
+    Duration: (12, Duration.order),
+    Link: (13, bytes),
+    bytes: (14, bytes),
+    str: (15, str),
+    bool: (16, bool),
+    UuidValue: (17, bytes),
+    NoneType: (20, bool),
 }
 
 

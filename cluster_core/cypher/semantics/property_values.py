@@ -11,6 +11,7 @@ from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.graph.model.non_finite import has_nan
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, Value, problem_of
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "are_short",
@@ -97,7 +98,7 @@ def stored(value: Datum) -> Value:
     if problem_of(value) is None:
         return value  # type: ignore[no-any-return]
     items = value if type(value) is list else [value]
-    unfit = next(item for item in items if type(item) is list or problem_of(item))
+    unfit = next(item for item in items if type(item) in (list, VectorValue) or problem_of(item))
     message = (
         f"a property cannot hold {kind_of(unfit)!s}{' in a list' if unfit is not value else ''}"
     )

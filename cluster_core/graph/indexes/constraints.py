@@ -30,7 +30,9 @@ from cluster_core.graph.model.records import (
     record_properties,
 )
 from cluster_core.graph.model.temporal import DateTime, LocalDateTime, LocalTime, Time
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.vectors import VectorValue, vector_type_name
 
 __all__ = [
     "Constraints",
@@ -52,6 +54,7 @@ _TYPE_NAMES: Final[dict[type, str]] = {
     Time: "ZONED TIME",
     LocalDateTime: "LOCAL DATETIME",
     DateTime: "ZONED DATETIME",
+    UuidValue: "UUID",
     type(None): "NULL",
 }
 """Any other type, such as FLOAT, DATE or POINT, is named as its class is."""
@@ -127,6 +130,8 @@ def violation(
 
 
 def _type_name(value: Value) -> str:
+    if isinstance(value, VectorValue):
+        return vector_type_name(value.coordinate_type, value.dimension)
     if not isinstance(value, list):
         return _name_of(type(value))
     kinds = set(map(type, value))

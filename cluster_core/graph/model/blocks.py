@@ -15,7 +15,9 @@ except that -0.0 must become 0.0 so that equal numbers have equal bytes. This mo
 keys and encodes links. Links are a distinct type: user bytes that happen to parse as a CID stay
 bytes, so a link cannot be forged. A temporal value is a map from its type to its text, ``{"date":
 "1984-10-11"}``, and a point is ``{"point": [SRID, x, y]}``, with ``z`` in three dimensions.
-DAG-CBOR forbids NaN and infinities, so they are maps too: ``{"float": "NaN"}``. No other value is.
+A vector is ``{"vector": ["FLOAT32", packed coordinates]}``, and a UUID ``{"uuid": 16 bytes}``.
+DAG-CBOR forbids NaN and infinities, so they are maps too: ``{"float": "NaN"}``. So wherever a value
+stands, a map has one key, and that key is the name of a type.
 
 Every creation needs a first block, so these are concatenated from constant pieces. If the
 properties are only strings, numbers, booleans and lists of floats, libipld produces the same bytes
@@ -44,7 +46,9 @@ from cluster_core.graph.model.float_lists import is_float_list, is_vector
 from cluster_core.graph.model.non_finite import NON_FINITE, has_non_finite, non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
-from cluster_core.graph.model.values import Link, Value
+from cluster_core.graph.model.uuids import UuidValue
+from cluster_core.graph.model.values import Link, Scalar, Value
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "NODE_NONCE",
@@ -63,6 +67,7 @@ __all__ = [
     "first_node_block",
     "link_of",
     "linked_digest",
+    "may_hold_vector_or_uuid",
     "next_block",
     "next_edge_block",
     "next_node_block",
@@ -307,10 +312,16 @@ def _ordered(content: Any) -> Any:
         return CBORTag(LINK_TAG, b"\0" + content.cid)
     if type(content) is Point:
         return {"point": list(content.order())}
+    if type(content) is VectorValue:
+        return {"vector": [content.coordinate_type, content.data]}
+    if type(content) is UuidValue:
+        return {"uuid": content.data}
     return {content.name: str(content)} if isinstance(content, Temporal) else content
 
 
-_NESTED: Final = frozenset((dict, list, Link, Point, *TEMPORAL_TYPES.values()))
+_NESTED: Final = frozenset(
+    (dict, list, Link, Point, VectorValue, UuidValue, *TEMPORAL_TYPES.values())
+)
 _CHANGED: Final = _NESTED | {float}
 
 
@@ -370,9 +381,10 @@ _ARRAY: Final = 0x80
 _LINK_START: Final = bytes((0xD8, LINK_TAG))
 _ONE_KEY: Final = 0xA1
 _may_be_typed: Final = re.compile(
-    rb"\xa1[\x64-\x6d](?:date|time|local|duration|point|float)"
+    rb"\xa1[\x64-\x6d](?:date|time|local|duration|point|float|vector\x82|uuid\x50)"
 ).search
 """Searching the bytes takes under a microsecond, far less than inspecting every list item."""
+may_hold_vector_or_uuid: Final = re.compile(rb"\xa1(?:\x66vector\x82|\x64uuid\x50)").search
 
 
 def typed_values_max(encoded: bytes) -> int:
@@ -389,16 +401,22 @@ def _read_typed(properties: dict[str, Any]) -> None:
             properties[name] = [_typed(item) if type(item) is dict else item for item in value]
 
 
-def _typed(written: dict[str, Any]) -> Temporal | Point | float:
+def _typed(written: dict[str, Any]) -> Scalar:
     name, content = next(iter(written.items()))
     if name == "float" and len(written) == 1:
         return NON_FINITE[content]
-    if name != "point":
+    value: Scalar
+    if name == "point":
+        value = Point(*content)
+    elif name == "vector":
+        value = VectorValue(*content)
+    elif name == "uuid":
+        value = UuidValue(content)
+    else:
         return from_stored_text(name, content)
-    point = Point(*content)
-    if written != _ordered(point):
-        raise ValueError("a stored point is not normalized")
-    return point
+    if written != _ordered(value):
+        raise ValueError(f"a stored {name} is not normalized")
+    return value
 
 
 def _read_link(tag: CBORTag, _: bool) -> Link:

@@ -1,9 +1,9 @@
 """Order-preserving (memcomparable) encoding: one total order over all values, as byte keys.
 
 null < bool < number < string < bytes < link < list < datetime < localdatetime < date < time <
-localtime < duration < point. Keys are prefix-free, so they can be concatenated, and the complement
-of a key sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 1 equals 1.0 but not
-true. Every NaN has the same key, which follows infinity.
+localtime < duration < point < vector < UUID. Keys are prefix-free, so they can be concatenated, and
+the complement of a key sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 1
+equals 1.0 but not true. Every NaN has the same key, which follows infinity.
 """
 
 from math import isnan
@@ -12,7 +12,9 @@ from typing import Final
 
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link, Value
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["NAN_KEY", "family_range", "order_key"]
 
@@ -41,6 +43,8 @@ _TEMPORAL: Final = {
     "duration": b"\x0e",
 }
 _POINT: Final = b"\x0f"
+_VECTOR: Final = b"\x10"
+_UUID: Final = b"\x11"
 
 NAN_KEY: Final = _NUMBER + b"\xff\xf8" + bytes(6) + _U16(_RESIDUE_ZERO)
 
@@ -61,11 +65,19 @@ def order_key(value: Value) -> bytes:
         return _LINK + _terminated(value.cid)
     if isinstance(value, bytes):
         return _BYTES + _terminated(value)
+    if isinstance(value, list):
+        return _LIST + b"".join(map(order_key, value)) + _END
+    return _typed_key(value)
+
+
+def _typed_key(value: Temporal | Point | VectorValue | UuidValue) -> bytes:
     if isinstance(value, Temporal):
         return _TEMPORAL[value.name] + b"".join(map(_temporal_part, value.order()))
     if isinstance(value, Point):  # the SRID determines the number of coordinates
         return _POINT + _U16(value.srid) + b"".join(map(_number, value.coordinates))
-    return _LIST + b"".join(map(order_key, value)) + _END
+    if isinstance(value, VectorValue):
+        return _VECTOR + value.order()
+    return _UUID + value.data
 
 
 def _temporal_part(part: int | str) -> bytes:

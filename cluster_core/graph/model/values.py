@@ -1,13 +1,14 @@
 """Property values: their types, validation, JSON form and wire encoding.
 
 A value is null, a bool, a 64-bit signed int, a float, a string, bytes, a link, a temporal
-value, a point, or a list of these. Lists do not nest. In JSON, bytes and links follow DAG-JSON, and
-temporal values, points and non-finite floats use the same style::
+value, a point, a UUID, a vector, or a list of these. A list holds neither lists nor vectors. In
+JSON, bytes and links follow DAG-JSON, and the other types that JSON lacks use the same style::
 
     {"/": {"bytes": "<base64, no padding>"}}      {"/": "<cid>"}      {"/": {"date": "1984-10-11"}}
     {"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}      {"/": {"float": "NaN"}}
+    {"/": {"vector": {"type": "FLOAT32", "values": [1.0, 2.0]}}}      {"/": {"uuid": "550e8400-…"}}
 
-Servers exchange values as msgpack. Links, temporal values and points are extension types, so they
+Servers exchange values as msgpack. The types that have a class here are extension types, so they
 are never confused with bytes. Python treats ``1``, ``1.0`` and ``True`` as equal, so compare
 content by its encoded blocks.
 """
@@ -27,6 +28,8 @@ from cluster_core.graph.model.float_lists import is_float_list
 from cluster_core.graph.model.non_finite import NON_FINITE, has_non_finite, non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, Temporal, from_stored_text, from_text
+from cluster_core.graph.model.uuids import UuidValue
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "INT_MAX",
@@ -64,6 +67,10 @@ _TEMPORAL_CODE: Final = 43
 """The extension type of a temporal value. The payload is its type name, a space and its text."""
 _POINT_CODE: Final = 44
 """The extension type of a point. The payload is the msgpack array of its SRID and coordinates."""
+_VECTOR_CODE: Final = 45
+"""The extension type of a vector. The payload is its coordinate type, a space and its data."""
+_UUID_CODE: Final = 46
+"""The extension type of a UUID. The payload is its 16 bytes."""
 
 
 class Link:
@@ -102,7 +109,8 @@ class Problem(TypedDict):
 
 
 if TYPE_CHECKING:
-    Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Point | None
+    _Extension: TypeAlias = Link | Temporal | Point | VectorValue | UuidValue
+    Scalar: TypeAlias = bool | int | float | str | bytes | _Extension | None
     Value: TypeAlias = Scalar | list[Scalar]
 else:
     # msgspec rejects a union of str and bytes, although msgpack distinguishes them.
@@ -182,6 +190,8 @@ def are_plain(items: list[Any]) -> bool:
 
 
 def _problem_of_item(item: object) -> str | None:
+    if type(item) is VectorValue:
+        return "a vector in a list"
     return "a list in a list" if type(item) is list else problem_of(item)
 
 
@@ -242,6 +252,8 @@ _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
     str: problem_of_text,
     Link: _problem_of_link,
     Point: _no_problem,
+    VectorValue: _no_problem,
+    UuidValue: _no_problem,
     **dict.fromkeys(TEMPORAL_TYPES.values(), _no_problem),
 }
 
@@ -314,13 +326,19 @@ def _from_object(document: dict[str, Any], where: str) -> Scalar:
             return _temporal_from_text(name, text, where)
         if name == "point":
             return _point_from_json(text, where)
+        if name == "vector":
+            return _vector_from_json(text, where)
+        if name == "uuid":
+            return _uuid_from_text(text, where)
         if name == "float" and isinstance(text, str) and text in NON_FINITE:
             return NON_FINITE[text]
     why = (
         'an object must be {"/": {"bytes": "<base64>"}}, {"/": "<cid>"}, '
         '{"/": {"float": "NaN"}} (or "Infinity" or "-Infinity"), '
         'a temporal value like {"/": {"date": "1984-10-11"}}, '
-        'or a point like {"/": {"point": {"srid": 7203, "x": 1, "y": 2}}}'
+        'a point like {"/": {"point": {"srid": 7203, "x": 1, "y": 2}}}, '
+        'a vector like {"/": {"vector": {"type": "FLOAT32", "values": [1, 2]}}}, '
+        'or {"/": {"uuid": "<text>"}}'
     )
     raise invalid([{"where": where, "why": why}])
 
@@ -340,6 +358,25 @@ def _point_from_json(fields: object, where: str) -> Point:
         except ValueError as error:
             why = str(error)
     raise invalid([{"where": where, "why": f"invalid point: {why}"}])
+
+
+def _vector_from_json(fields: object, where: str) -> VectorValue:
+    match fields:
+        case {"type": coordinate_type, "values": list(coordinates), **others} if not others:
+            try:
+                return VectorValue.of(coordinate_type, coordinates)
+            except ValueError as error:
+                why = str(error)
+        case _:
+            why = "it must be an object with a type and a list of values"
+    raise invalid([{"where": where, "why": f"invalid vector: {why}"}])
+
+
+def _uuid_from_text(text: Any, where: str) -> UuidValue:
+    try:
+        return UuidValue.parse(text)
+    except ValueError as error:
+        raise invalid([{"where": where, "why": str(error)}]) from None
 
 
 def _bytes_from_text(text: str, where: str) -> bytes:
@@ -365,6 +402,10 @@ def value_to_json(value: Value) -> Any:
         return {"/": {value.name: str(value)}}
     if isinstance(value, Point):
         return {"/": {"point": value.to_map()}}
+    if isinstance(value, VectorValue):
+        return {"/": {"vector": {"type": value.coordinate_type, "values": value.to_list()}}}
+    if kind is UuidValue:
+        return {"/": {"uuid": str(value)}}
     if isinstance(value, list):
         kinds = set(map(type, value))
         if not _SPELLED.isdisjoint(kinds) or (float in kinds and has_non_finite(value)):
@@ -372,7 +413,7 @@ def value_to_json(value: Value) -> Any:
     return value
 
 
-_SPELLED: Final = frozenset((bytes, Link, Point, *TEMPORAL_TYPES.values()))
+_SPELLED: Final = frozenset((bytes, Link, Point, VectorValue, UuidValue, *TEMPORAL_TYPES.values()))
 
 
 def properties_to_json(properties: dict[str, Value]) -> dict[str, Any]:
@@ -404,23 +445,29 @@ def encode_extension(value: Any) -> msgspec.msgpack.Ext:
         return msgspec.msgpack.Ext(_TEMPORAL_CODE, f"{value.name} {value}".encode())
     if type(value) is Point:
         return msgspec.msgpack.Ext(_POINT_CODE, msgspec.msgpack.encode(value.order()))
+    if type(value) is VectorValue:
+        return msgspec.msgpack.Ext(_VECTOR_CODE, f"{value.coordinate_type} ".encode() + value.data)
+    if type(value) is UuidValue:
+        return msgspec.msgpack.Ext(_UUID_CODE, value.data)
     raise NotImplementedError(f"{type(value).__name__} cannot be sent between servers")
 
 
-def decode_extension(code: int, data: memoryview) -> Link | Temporal | Point:
+def decode_extension(code: int, data: memoryview) -> Scalar:
     if code == _LINK_CODE:
         return Link(bytes(data))
-    if code == _TEMPORAL_CODE:
-        try:
+    try:
+        if code == _TEMPORAL_CODE:
             name, _, text = str(data, "ascii").partition(" ")
             return from_stored_text(name, text)
-        except ValueError as error:
-            raise msgspec.ValidationError(str(error)) from None
-    if code == _POINT_CODE:
-        try:
+        if code == _POINT_CODE:
             return Point(*msgspec.msgpack.decode(data))
-        except (TypeError, ValueError) as error:
-            raise msgspec.ValidationError(str(error)) from None
+        if code == _VECTOR_CODE:
+            coordinate_type, _, packed = bytes(data).partition(b" ")
+            return VectorValue(coordinate_type.decode("ascii"), packed)
+        if code == _UUID_CODE:
+            return UuidValue(bytes(data))
+    except (TypeError, ValueError) as error:
+        raise msgspec.ValidationError(str(error)) from None
     raise msgspec.ValidationError(f"unknown extension type {code}")
 
 

@@ -10,7 +10,9 @@ from typing import Final
 from cluster_core.graph.model.blocks import typed_values_max
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "BACKFILL_BYTES",
@@ -29,7 +31,7 @@ _BYTES_PER_WORK: Final = 256
 BACKFILL_BYTES: Final = BACKFILL_WORK * _BYTES_PER_WORK
 """Such a step never decodes more than the records that reach this size."""
 _VALUES_PER_WORK: Final = 16
-_TYPED: Final = frozenset((Point, *TEMPORAL_TYPES.values()))
+_TYPED: Final = frozenset((Point, UuidValue, *TEMPORAL_TYPES.values()))
 
 
 def record_work(record: bytes) -> int:
@@ -49,6 +51,8 @@ def properties_work(properties: Mapping[str, Value] | None) -> int:
             work += len(value) if type(value[0]) in _TYPED else len(value) // _VALUES_PER_WORK
         elif type(value) is str:
             work += len(value) // _BYTES_PER_WORK
+        elif type(value) is VectorValue:
+            work += len(value.data) // _BYTES_PER_WORK
     return work
 
 

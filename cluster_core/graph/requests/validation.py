@@ -19,6 +19,7 @@ from cluster_core.graph.model.values import (
     problem_of,
     problem_of_text,
 )
+from cluster_core.graph.model.vectors import VectorValue
 from cluster_core.graph.requests.operations import (
     CID_FIELDS,
     DIGEST_BYTES,
@@ -104,12 +105,14 @@ def _check_texts(size: int, bytes_max: int) -> None:
 
 
 def _size_of(properties: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the total number of list items and the total length of strings and bytes."""
+    """Return the total number of list items and the total length of strings, bytes and vectors."""
     items = texts = 0
     for value in properties.values():
         kind = type(value)
         if kind is str or kind is bytes:
             texts += len(value)
+        elif kind is VectorValue:
+            texts += len(value.data)
         elif kind is list:
             items += len(value)
             if not is_vector(value):

@@ -93,7 +93,9 @@ class Restores:
         self._name = name
         self._new = new_databases
         self.partitions = IngestPartitions(router, clock)
-        self.pages = SegmentLoader(self.partitions, router.rpc, targets, config, memory)
+        self.pages = SegmentLoader(
+            self.partitions, router.rpc, targets, config, memory, router.cluster_version
+        )
         self.driver = IngestDriver(
             meta,
             self.partitions,

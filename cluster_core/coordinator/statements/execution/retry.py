@@ -142,7 +142,12 @@ async def execute(
 ) -> Table:
     random = Random(statement.seed) if statement.seed else context.random
     functions = FunctionContext(
-        statement.now_ms, random, store.digest_of, statement.integer_ids, context.database
+        statement.now_ms,
+        random,
+        store.digest_of,
+        statement.integer_ids,
+        context.database,
+        cluster_version=context.router.cluster_version(),
     )
     store.use(statement.program.node_usage)
     if isinstance(store.changes, MaskedBuffer):
