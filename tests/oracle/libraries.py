@@ -20,7 +20,8 @@ from urllib.parse import urlsplit
 from neo4j._codec.packstream.v1 import UnpackableBuffer, Unpacker
 
 from benchmarks.harness.command import say
-from kotoba_server.bolt.framing import HANDSHAKE_BYTES, Chunks
+from kotoba_server.bolt.framing import Chunks
+from kotoba_server.bolt.handshake import Handshake
 from kotoba_server.daemon.dev_cluster import HOST
 from tests.documents import ROOT
 from tests.libraries.test_libraries import JAVASCRIPT_LIBRARIES, LIBRARIES, run_library
@@ -73,13 +74,15 @@ def _captured(package: str) -> list[bytes]:
 @contextmanager
 def _proxy(server_port: int, messages: list[bytes]) -> Iterator[int]:
     def relay(client: socket.socket, *_) -> None:
-        chunks = Chunks()
+        handshake, chunks = Handshake(), Chunks()
         with socket.create_connection((HOST, server_port)) as server, suppress(ConnectionError):
-            server.sendall(client.recv(HANDSHAKE_BYTES, socket.MSG_WAITALL))
             while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 16):
-                if source is client:
+                if source is client and handshake.version is None:
+                    handshake.feed(data)
+                    chunks.feed(handshake.unread if handshake.version else b"")
+                elif source is client:
                     chunks.feed(data)
-                    messages.extend(iter(lambda: chunks.next(1 << 30), None))
+                messages.extend(iter(lambda: chunks.next(1 << 30), None))
                 (server if source is client else client).sendall(data)
 
     with socketserver.ThreadingTCPServer((HOST, 0), relay) as proxy:

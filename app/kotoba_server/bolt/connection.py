@@ -19,8 +19,9 @@ from typing import Any, Final
 from cluster_core.common.scheduling import scheduler
 from cluster_core.common.scheduling.supervision import spawn
 from cluster_core.errors import KotobaError
-from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
+from kotoba_server.bolt.framing import NOOP, Chunks
 from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
+from kotoba_server.bolt.handshake import Handshake
 from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import Session, State
 from kotoba_server.bolt.websocket import LINGER_S, NOT_HTTP, WebSocketTransport
@@ -63,7 +64,7 @@ class BoltConnection(asyncio.Protocol):
         self._server = server
         self._loop = asyncio.get_running_loop()
         self._websocket: WebSocketTransport | None = None
-        self._handshake = b""
+        self._handshake = Handshake()
         self._handler: BoltHandler | None = None
         self._chunks = Chunks()
         self._waiting: deque[bytes] = deque()
@@ -206,21 +207,27 @@ class BoltConnection(asyncio.Protocol):
 
     def _read_handshake(self, data: bytes) -> bytes:
         """Process the handshake, and return the bytes that follow it."""
-        said = self._handshake = self._handshake + data
-        if not MAGIC.startswith(said[: len(MAGIC)]):
-            self._disconnect(_NO_HTTP if said[:3].isalpha() else b"")
-        elif len(said) >= HANDSHAKE_BYTES:
-            self._handshake = b""
-            version = agree(said[len(MAGIC) : HANDSHAKE_BYTES])
-            if version is None:
-                self._disconnect(NO_VERSION)
-            else:
-                self.transport.write(bytes(version))
-                client = self.transport.get_extra_info("peername")
-                self._handler = BoltHandler(
-                    self._gateway, version, client, self._flush, self.transport.abort
-                )
-        return said[HANDSHAKE_BYTES:]
+        handshake = self._handshake
+        if handshake.is_refused:
+            return b""
+        reply = handshake.feed(data)
+        if handshake.is_refused:
+            is_http = not reply and not handshake.has_manifest and handshake.unread[:3].isalpha()
+            self._disconnect(_NO_HTTP if is_http else reply)
+        elif reply:
+            self.transport.write(reply)
+        if handshake.version is None:
+            return b""
+        self._handler = BoltHandler(
+            self._gateway,
+            handshake.version,
+            self.transport.get_extra_info("peername"),
+            self._flush,
+            self.transport.abort,
+            has_manifest=handshake.has_manifest,
+        )
+        rest, handshake.unread = handshake.unread, b""
+        return rest
 
     def _queue_messages(self, handler: BoltHandler, size: int = 0) -> None:
         """Queue complete messages while there is room. ``size`` bytes have just arrived."""

@@ -1,4 +1,4 @@
-"""Bolt framing: version negotiation and message chunking. This module does no I/O."""
+"""Bolt framing: message chunking. This module does no I/O."""
 
 from io import BytesIO
 from typing import Final, NamedTuple
@@ -6,23 +6,8 @@ from typing import Final, NamedTuple
 from cluster_core.errors import RequestError, TooLarge
 from kotoba_server.gateway.parsing.parameter_memory import SPLIT_ADVICE
 
-__all__ = [
-    "CHUNK_BYTES_MAX",
-    "HANDSHAKE_BYTES",
-    "MAGIC",
-    "NOOP",
-    "NO_VERSION",
-    "Chunks",
-    "Version",
-    "Violation",
-    "agree",
-    "chunked",
-]
+__all__ = ["CHUNK_BYTES_MAX", "NOOP", "Chunks", "Version", "Violation", "chunked"]
 
-MAGIC: Final = b"\x60\x60\xb0\x17"
-HANDSHAKE_BYTES: Final = 20
-"""The magic number and four version offers."""
-NO_VERSION: Final = bytes(4)
 NOOP: Final = bytes(2)
 """An empty chunk between two messages: a keep-alive."""
 
@@ -47,25 +32,8 @@ class Version(NamedTuple):
     def __bytes__(self) -> bytes:
         return bytes((0, 0, self.minor, self.major))
 
-
-SPOKEN: Final = (
-    *(Version(5, minor) for minor in (8, 7, 6, 4, 3, 2, 1, 0)),
-    *(Version(4, minor) for minor in (4, 3, 2, 1, 0)),
-)
-"""Supported versions, newest first. 5.5 was never released. Bolt 6 drivers offer these too."""
-
-
-def agree(offers: bytes) -> Version | None:
-    """Return the newest supported version in the first offer that contains one.
-
-    An offer is a version and the number of earlier minor versions that are also acceptable.
-    """
-    for at in range(0, len(offers), 4):
-        _, earlier, minor, major = offers[at : at + 4]
-        for version in SPOKEN:
-            if version.major == major and minor - earlier <= version.minor <= minor:
-                return version
-    return None
+    def __str__(self) -> str:
+        return f"{self.major}.{self.minor}"
 
 
 def chunked(message: bytes | bytearray) -> bytes:

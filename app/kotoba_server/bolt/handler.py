@@ -80,6 +80,7 @@ class BoltHandler:
     """Executes the requests of one connection and buffers the responses in ``out``.
 
     ``client`` is its host and port. ``flush`` sends ``out`` and waits for a slow reader.
+    ``has_manifest`` is true if the client chose its version from a manifest.
     """
 
     def __init__(
@@ -89,11 +90,14 @@ class BoltHandler:
         client: tuple[str, int],
         flush: Callable[[], Awaitable[None]],
         abort: Callable[[], None],
+        *,
+        has_manifest: bool = False,
     ) -> None:
         self.session: Final = Session(version, gateway.database.config.limits.open_results_max)
         self.out = bytearray()
         self._flush = flush
         self._abort = abort
+        self._has_manifest = has_manifest
         self._convert: Callable[[Any], object] = structure_of
         self._revive: Callable[[Structure], object] = revive
         self._response_start = 0
@@ -255,6 +259,8 @@ class BoltHandler:
 
     async def _hello(self, asked: Greeting) -> dict[str, Any]:
         metadata = greeting(self._connection_id, self.session.version)
+        if self._has_manifest:
+            metadata["protocol_version"] = str(self.session.version)
         if not self.session.has_logon:
             metadata |= await self._log_on(asked.principal, asked.credentials)
         self._default_filter = asked.filter_over(self._default_filter)

@@ -13,7 +13,8 @@ from typing import Final
 from benchmarks.harness.cypher.shop import sizes
 from benchmarks.writes.transactions.run import Plan, Sample
 from benchmarks.writes.transactions.workloads import Workload, draw_parameters
-from kotoba_server.bolt.framing import MAGIC, Version, chunked
+from kotoba_server.bolt.framing import Version, chunked
+from kotoba_server.bolt.handshake import MAGIC
 from kotoba_server.bolt.packstream import Structure, pack
 
 __all__ = ["saturate"]

@@ -16,7 +16,8 @@ from cluster_core.cypher.statements import CypherResult
 from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.bolt import connection
 from kotoba_server.bolt.connection import GREETING_BYTES_MAX, HELD_S_MAX
-from kotoba_server.bolt.framing import MAGIC, NO_VERSION, NOOP
+from kotoba_server.bolt.framing import NOOP
+from kotoba_server.bolt.handshake import MAGIC
 from kotoba_server.bolt.packstream import Structure
 from kotoba_server.bolt.summaries import RECEIVE_TIMEOUT_S
 from kotoba_server.gateway.main import Gateway, create_app
@@ -88,7 +89,7 @@ async def pass_time(port: Port, seconds: float) -> None:
 
 
 async def test_a_client_of_another_protocol_is_refused(port: Port) -> None:
-    assert await (await port.open(MAGIC + bytes((0, 0, 0, 3)) * 4)).reader.read() == NO_VERSION
+    assert await (await port.open(MAGIC + bytes((0, 0, 0, 3)) * 4)).reader.read() == bytes(4)
     assert b"is for Bolt" in await (await port.open(b"GET / HTTP/1.1\r\n\r\n")).reader.read()
     assert await (await port.open(b"\x16\x03\x01")).reader.read() == b""
 

@@ -1,33 +1,9 @@
-"""Tests Bolt version negotiation and chunking."""
+"""Tests Bolt chunking."""
 
 import pytest
 
 from cluster_core.errors import TooLarge
-from kotoba_server.bolt.framing import (
-    CHUNKS_AT_ONCE_MAX,
-    Chunks,
-    Version,
-    Violation,
-    agree,
-    chunked,
-)
-
-
-@pytest.mark.parametrize(
-    ("offers", "agreed"),
-    [
-        ("000001ff 00080805 00020404 00000003", Version(5, 8)),
-        ("00040405 00020404 00000104 00000003", Version(5, 4)),
-        ("00050505 00000000 00000000 00000000", Version(5, 4)),
-        ("00000005 00000805 00000000 00000000", Version(5, 0)),
-        ("00020404 00000104 00000004 00000003", Version(4, 4)),
-        ("00030304 00000004 00000003 00000000", Version(4, 3)),
-        ("00000104 00000004 00000000 00000000", Version(4, 1)),
-        ("00000003 00000002 00000001 00000000", None),
-    ],
-)
-def test_the_first_supported_version_offer_is_chosen(offers: str, agreed: Version | None) -> None:
-    assert agree(bytes.fromhex(offers)) == agreed
+from kotoba_server.bolt.framing import CHUNKS_AT_ONCE_MAX, Chunks, Violation, chunked
 
 
 @pytest.mark.parametrize("piece", [1_000, 1 << 20])

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cypher.procedures import PROCEDURES, SHOWN
 from kotoba_server.bolt import messages
-from kotoba_server.bolt.framing import MAGIC
+from kotoba_server.bolt.handshake import MAGIC
 from tests.app.bolt.wire import (
     ALL,
     BEGIN,

@@ -41,6 +41,13 @@ async def driver_of(server, major, minor, key=KEY, **options):
             yield driver
 
 
+async def test_a_current_driver_gets_the_newest_version_through_the_manifest(server):
+    url = f"neo4j://{server[0].bolt_addresses()[0]}"
+    async with AsyncGraphDatabase.driver(url, auth=("anybody", KEY)) as driver:
+        info = await driver.get_server_info()
+    assert (info.protocol_version, info.agent[:11]) == ((6, 1), "Neo4j/5.26.")
+
+
 async def test_version_4_4_authenticates_routes_and_reports_errors(server):
     async with driver_of(server, 4, 4) as driver:
         assert (await driver.get_server_info()).protocol_version == (4, 4)

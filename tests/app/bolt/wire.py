@@ -7,7 +7,8 @@ from functools import partial
 from typing import Any, Final
 
 from kotoba_server.bolt.connection import BoltConnection
-from kotoba_server.bolt.framing import MAGIC, Chunks, chunked
+from kotoba_server.bolt.framing import Chunks, chunked
+from kotoba_server.bolt.handshake import MAGIC
 from kotoba_server.bolt.packstream import Structure, pack, unpack
 from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from kotoba_server.gateway.main import Gateway
