@@ -84,7 +84,7 @@ class _Export:
         self._begin_s = call.store.steady_s()
         self._source = ""
         self._rows = self._batches = 0
-        of_csv = ("bulkImport", "useTypes") if kind is CsvFormat else ()
+        of_csv = ("bulkImport",) if kind is CsvFormat else ()
         for name in (*of_csv, "compression"):
             if (config or {}).get(name) not in (None, False, "NONE"):
                 raise argument_error(f"the option `{name}` is not supported: use `kotoba export`")

@@ -4,6 +4,7 @@ import re
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from operator import itemgetter
 from typing import Final
 
 from cluster_core.common.spreadsheets import escaped, is_formula
@@ -27,6 +28,8 @@ _LAYOUTS: Final = {
     "JSON_ID_AS_KEYS": ('{"nodes":{', '},"rels":{', "}}"),
 }
 """The text before the nodes, between them and the relationships, and after these."""
+_CSV_TYPES: Final[dict[type, str]] = {int: ":int", float: ":float"}
+"""APOC declares only numbers. It calls floats ``int`` too, which no importer could read."""
 _AS_JSON: Final = NESTED | {Point, bytes}
 
 
@@ -91,6 +94,7 @@ class CsvFormat(TableFormat):
         self._quotes_all = quotes in ("always", True)
         self._keeps_nulls = flag_option(config, "differentiateNulls", False)
         self._escapes = flag_option(config, "escapeFormulas", False)
+        self._has_types = flag_option(config, "useTypes", False)
         self._is_graph = False
         """``kotoba import`` reads a graph back, so its escapes must be reversible."""
         self._keys: tuple[list[str], list[str]] = [], []
@@ -106,11 +110,19 @@ class CsvFormat(TableFormat):
                 self.counts["properties"] += 1
         return self._line(values)
 
-    def begin_graph(self, node_keys: list[str], relationship_keys: list[str]) -> str:
-        self._keys = node_keys, relationship_keys
+    def keys_of(self, element: Element) -> Iterable[tuple[str, str]]:
+        types = _CSV_TYPES if self._has_types else {}
+        properties = element.current_properties()
+        return ((key, types.get(type(value), "")) for key, value in properties.items())
+
+    def begin_graph(self, node_keys: list[Datum], relationship_keys: list[Datum]) -> str:
+        of_nodes, of_edges = _headings(node_keys), _headings(relationship_keys)
+        self._keys = [*of_nodes], [*of_edges]
         self._is_graph = True
-        fixed = "_start", "_end", "_type"
-        return self._line(["_id", "_labels", *node_keys, *fixed, *relationship_keys])
+        id_type, label_type = (":id", ":label") if self._has_types else ("", "")
+        node = f"_id{id_type}", f"_labels{label_type}"
+        edge = f"_start{id_type}", f"_end{id_type}", f"_type{label_type}"
+        return self._line([*node, *of_nodes.values(), *edge, *of_edges.values()])
 
     def element(self, element: Element) -> str:
         (node_keys, keys), properties = self._keys, element.current_properties()
@@ -151,6 +163,14 @@ class CsvFormat(TableFormat):
         else:
             return value
         return {"id": self._id(value), **shown, "properties": value.current_properties()}
+
+
+def _headings(typed_keys: list[tuple[str, str]]) -> dict[str, str]:
+    """Return the heading of each key, in the order of the headings. Mixed values have no type."""
+    headings: dict[str, str] = {}
+    for key, suffix in typed_keys:
+        headings[key] = key if key in headings else key + suffix
+    return dict(sorted(headings.items(), key=itemgetter(1)))
 
 
 class JsonFormat(TableFormat):

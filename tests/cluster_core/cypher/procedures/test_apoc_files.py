@@ -145,6 +145,22 @@ async def test_a_graph_is_exported_as_csv(server):
     assert (source, properties) == ("database: nodes(2), rels(1)", 3)
 
 
+async def test_a_csv_header_declares_the_columns_of_numbers_on_request(server):
+    call = """WITH apoc.create.vNode(['A'], {a: 1, a1: 2, b: true, f: 1.5, l: [1], m: 1}) AS a,
+            apoc.create.vNode(['A'], {a: 3, m: 2.5}) AS b
+        CALL apoc.export.csv.data([a, b], [apoc.create.vRelationship(a, 'R', {m: 4}, b)], null,
+            {stream: true, quotes: 'ifNeeded', useTypes: true}) YIELD data RETURN data"""
+    header, first, _, relationship = (await value_of(server, call)).splitlines()
+    assert header == (
+        "_id:id,_labels:label,a1:int,a:int,b,f:float,l,m,_start:id,_end:id,_type:label,m:int"
+    )
+    assert first.endswith(",:A,2,1,true,1.5,[1],1,,,,")
+    assert relationship.endswith(",R,4")
+    call = """CALL apoc.export.csv.query('RETURN 1 AS i', null, {stream: true, useTypes: true})
+        YIELD data RETURN data"""
+    assert await value_of(server, call) == '"i"\n"1"\n'
+
+
 async def test_a_graph_is_exported_as_json(server):
     call = """MATCH (a)-[r]->() CALL apoc.export.json.data([a], [r], null, $config) YIELD data
         RETURN data"""
