@@ -25,6 +25,7 @@ __all__ = [
     "SchemaFault",
     "StatementTimedOut",
     "StillConnected",
+    "Topic",
     "UnsupportedCommand",
     "ValidationFailed",
     "argument_error",
@@ -51,6 +52,8 @@ ErrorType = Literal[
     "ExternalResourceFailed",
 ]
 
+Topic = Literal["duplicates", "function argument", "percentile", "temporal value"]
+
 
 class CypherError(InvalidRequest):
     """An error in a Cypher statement.
@@ -64,6 +67,8 @@ class CypherError(InvalidRequest):
     """Neo4j's words for this error, if programs search for them. Bolt's message starts so."""
     neo4j_code = ""
     """Bolt's code after ``Neo.ClientError.``, where Neo4j's does not follow from ``type``."""
+    topic: Topic | None = None
+    """Decides the GQL status, where that does not follow from ``type`` and ``reason``."""
 
     def __init__(
         self,
@@ -95,6 +100,11 @@ class CypherError(InvalidRequest):
     def coded(self, neo4j_code: str) -> Self:
         """Set :attr:`neo4j_code`, and return this error."""
         self.neo4j_code = neo4j_code
+        return self
+
+    def about(self, topic: Topic) -> Self:
+        """Set :attr:`topic`, and return this error."""
+        self.topic = topic
         return self
 
     def detached(self) -> Self:

@@ -13,6 +13,7 @@ from cluster_core.cypher.errors import (
     CypherError,
     NeedsImplicitTransaction,
     SchemaError,
+    Topic,
     UnsupportedCommand,
 )
 from cluster_core.errors import AlreadyExists, ConstraintViolated, HasEdges, KotobaError
@@ -32,6 +33,7 @@ _CLASSES: Final = {
 _SUBCLASSES: Final = {
     "08N03": "failed to write to graph",
     "22003": "numeric value out of range",
+    "22007": "invalid date, time, or datetime format",
     "22012": "division by zero",
     "22G03": "invalid value type",
     "22N31": "invalid properties in merge pattern",
@@ -67,6 +69,12 @@ _SUBCLASSES: Final = {
     "G1001": "edges still exist",
 }
 
+_OF_TOPICS: Final[dict[Topic, str]] = {
+    "duplicates": "50N11 22N79",
+    "function argument": "22N38",
+    "percentile": "22003",
+    "temporal value": "22007",
+}
 _OF_REASONS: Final = {
     "AmbiguousAggregationExpression": "42001 42I18",
     "ColumnNameConflict": "42001 42N38",
@@ -117,6 +125,8 @@ def specific_statuses(error: KotobaError) -> list[tuple[str, str]]:
 
 
 def _numbers(error: KotobaError) -> str:
+    if isinstance(error, CypherError) and error.topic:
+        return _OF_TOPICS[error.topic]
     if isinstance(error, SchemaError):
         equivalent = "22N65" if error.is_of_constraint else "22N70"
         return _OF_SCHEMA_FAULTS.get(error.fault, equivalent)
@@ -133,6 +143,8 @@ def _of_statement(error: CypherError) -> str:
         return "22N69"
     if error.reason in _OF_REASONS:
         return _OF_REASONS[error.reason]
+    if (error.type, error.reason) == ("ArgumentError", "NumberOutOfRange"):
+        return "22N38"
     if error.type == "TypeError":
         return "22N38" if error.reason == "InvalidArgumentValue" else "22G03"
     is_of_text = error.type == "SyntaxError" and error.phase != RUNTIME and not error.neo4j_code

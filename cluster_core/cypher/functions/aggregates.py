@@ -220,7 +220,8 @@ class _Percentile(Accumulator):
         if value is None:
             return
         if others[0] is None or not 0 <= number_of(others[0]) <= 1:
-            raise argument_error("a percentile must be from 0.0 to 1.0", "NumberOutOfRange")
+            message = "a percentile must be from 0.0 to 1.0"
+            raise argument_error(message, "NumberOutOfRange").about("percentile")
         self._share = others[0]
         self._numbers.append(number_of(value))
         self._rounded.fromlist(self._numbers[len(self._rounded) :])

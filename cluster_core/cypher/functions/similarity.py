@@ -19,11 +19,11 @@ def _function(name: str, similarity: Similarity) -> Function:
         meter.charge(_CALL_WORK)
         first, second = similarity.vector_of(one), similarity.vector_of(other)
         if first is None or second is None:
-            raise argument_error(f"each argument of {name}() must be {similarity.requirement}")
+            message = f"each argument of {name}() must be {similarity.requirement}"
+            raise argument_error(message).about("function argument")
         if len(one) != len(other):
-            raise argument_error(
-                f"{name}() needs vectors of equal length, not {len(one)} and {len(other)}"
-            )
+            message = f"{name}() needs vectors of equal length, not {len(one)} and {len(other)}"
+            raise argument_error(message).about("function argument")
         return float(similarity.scores(first[None], second)[0])
 
     return Function(

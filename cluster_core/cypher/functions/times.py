@@ -34,7 +34,7 @@ def _function(
         except constructors.MissingPart as error:
             raise type_error(f"{name}(): {error}") from None
         except ValueError as error:
-            raise argument_error(f"{name}(): {error}") from None
+            raise argument_error(f"{name}(): {error}").about("temporal value") from None
 
     return Function(
         name,
@@ -55,7 +55,8 @@ def _parsed(name: str, text: Datum, pattern: str | None) -> Datum:
     try:
         return from_text(name, text) if pattern is None else formats.parsed(name, text, pattern)
     except ValueError as error:
-        raise CypherError("SyntaxError", "InvalidArgumentValue", f"{name}(): {error}") from None
+        refusal = CypherError("SyntaxError", "InvalidArgumentValue", f"{name}(): {error}")
+        raise refusal.about("temporal value") from None
 
 
 def _of_instants(name: str) -> Iterator[Function]:

@@ -38,6 +38,14 @@ STATUSES = {
     "UNWIND [1] AS z RETURN 9223372036854775807 + z": "22003",
     "UNWIND [1, 'a'] AS z RETURN z * 2": "22G03",
     "UNWIND [1, 'a'] AS z RETURN toUpper(z)": "22N38",
+    "RETURN range(1, 2, 0)": "22N38",
+    "RETURN round(1.5, -1)": "22N38",
+    "RETURN vector.similarity.cosine([1], [1, 2])": "22N38",
+    "UNWIND [2.0] AS p RETURN percentileCont(1, p)": "22003",
+    "RETURN date('soon')": "22007",
+    "RETURN duration('long')": "22007",
+    "RETURN date({year: 2021, week: 53})": "22007",
+    "RETURN localtime({hour: 1, second: 1})": "22007",
     "CREATE ({a: {b: 1}})": "22G03",
     "MERGE (:A {a: null})": "22G03 22N31",
     "CREATE (:Key {n: 1})": "22N79",
@@ -49,7 +57,7 @@ STATUSES = {
     "CREATE CONSTRAINT one FOR (k:Key) REQUIRE k.n IS UNIQUE": "22N65",
     "CREATE CONSTRAINT other FOR (k:Key) REQUIRE k.n IS UNIQUE": "22N65",
     "CREATE CONSTRAINT one FOR (k:Key) REQUIRE k.z IS UNIQUE": "22N67",
-    "CREATE CONSTRAINT twins FOR (k:Twin) REQUIRE k.n IS UNIQUE": "50N11",
+    "CREATE CONSTRAINT twins FOR (k:Twin) REQUIRE k.n IS UNIQUE": "50N11 22N79",
     "CREATE INDEX two FOR (k:Key) ON (k.m)": "22N70",
     "CREATE INDEX other FOR (k:Key) ON (k.m)": "22N70",
     "CREATE INDEX two FOR (k:Key) ON (k.z)": "22N71",
@@ -86,6 +94,14 @@ async def test_a_refused_mixture_of_statements_has_its_status(session):
         await transaction.run("CREATE ()")
     await transaction.close()
     assert raised.value.gql_status == "25N01"
+
+
+async def test_duplicates_are_also_the_cause_in_a_transaction(session):
+    transaction = await session.begin_transaction()
+    with pytest.raises(Neo4jError) as raised:
+        await transaction.run("CREATE CONSTRAINT FOR (k:Twin) REQUIRE k.n IS UNIQUE")
+    await transaction.close()
+    assert statuses_of(raised.value) == ["50N11", "22N79", "42000"]
 
 
 async def test_a_result_in_several_parts_has_data(session):

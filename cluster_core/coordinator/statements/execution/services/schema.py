@@ -12,7 +12,8 @@ from cluster_core.coordinator.statements.activity.registry import Activity
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.execution.services.build_progress import BuildProgress
 from cluster_core.coordinator.statements.execution.services.constraint_scan import (
-    describe_duplicate,
+    creation_failed,
+    duplicates_found,
 )
 from cluster_core.cypher.errors import SchemaError
 from cluster_core.cypher.store import Index, Of
@@ -29,7 +30,6 @@ __all__ = [
     "LAST_POLL_MS",
     "POLL_INTERVAL_S",
     "Schema",
-    "creation_failed",
     "require_short_name",
     "stored_kind",
 ]
@@ -146,7 +146,7 @@ class Schema:
             raise error
         # The data may have been corrected since, and the constraint built.
         if violation and (not is_new or await self._undo(declared, deadline)):
-            raise creation_failed(violation)
+            raise violation
         return None if is_new else declared
 
     async def _require_built(
@@ -156,7 +156,7 @@ class Schema:
             violation = await self._await_build(constraint, ended, deadline, activity)
         activity.require_alive()
         if violation:
-            raise creation_failed(violation)
+            raise violation
 
     @contextmanager
     def _end_of_build(self, declared: IndexDefinition) -> Iterator[asyncio.Event]:
@@ -172,9 +172,9 @@ class Schema:
 
     async def _await_build(
         self, declared: IndexDefinition, ended: asyncio.Event, deadline: float, activity: Activity
-    ) -> str | None:
-        """Wait until a constraint is ready or ``activity`` is terminated, or describe the data
-        that violates it. Raises SchemaError if it is dropped.
+    ) -> SchemaError | None:
+        """Wait until a constraint is ready or ``activity`` is terminated, or return the error for
+        data that violates it. Raises SchemaError if it is dropped.
         """
         current: IndexDefinition | None = declared
         pause_s = POLL_INTERVAL_S
@@ -187,9 +187,9 @@ class Schema:
                 break
             status = await self._table.status(current)
             if status.violation:
-                return status.violation
+                return creation_failed(status.violation)
             if status.twins:
-                return describe_duplicate(current, status.twins[0])
+                return duplicates_found(current, status.twins[0])
             building = Index.of(current, status.state, status.population_percent)
             activity.details = self.progress.describe([building], now())
             if left_ms(deadline) < LAST_POLL_MS:
@@ -245,10 +245,6 @@ def _after_declaring() -> Iterator[None]:
 def require_short_name(index: Index) -> None:
     if len(index.name) > NAME_MAX:
         raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
-
-
-def creation_failed(cause: str) -> SchemaError:
-    return SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
 
 
 def stored_kind(index: Index) -> str:

@@ -30,7 +30,6 @@ from cluster_core.coordinator.statements.execution.services.schema import (
     LAST_POLL_MS,
     POLL_INTERVAL_S,
     Schema,
-    creation_failed,
     require_short_name,
     stored_kind,
 )
@@ -112,9 +111,9 @@ class StagedSchema(Schema):
         self._creations[model.id] = Creation(_named_apart(model, namespace), may_exist)
         self._require_committable()
         if is_constraint(model) and (
-            cause := await first_violation(self._context, model, deadline)
+            violation := await first_violation(self._context, model, deadline)
         ):
-            raise creation_failed(cause)
+            raise violation
         return None
 
     async def drop(self, index: Index, deadline: float, *, may_be_gone: bool = False) -> bool:
