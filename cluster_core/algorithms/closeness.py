@@ -1,25 +1,17 @@
-"""Closeness centrality by multi-source breadth-first search (Then et al., 2014).
-
-A node has one word, with a bit for each of 64 sources, so their searches share each pass over the
-edges.
-"""
-
-from typing import Final
+"""Closeness centrality, by a breadth-first search from every node."""
 
 import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList, compressed
-from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
-from cluster_core.algorithms.traversal import expand
+from cluster_core.algorithms.steps import Steps
+from cluster_core.algorithms.traversal import Level, levels, levels_bytes
 from cluster_core.columns.primitives.arrays import Array
 
 __all__ = ["closeness", "closeness_bytes"]
 
-_SOURCES: Final = 64
-
 
 def closeness_bytes(graph: EdgeList) -> int:
-    return 160 * graph.nodes + 24 * graph.edges + 80 * min(graph.edges, STEP_ITEMS)
+    return 48 * graph.nodes + levels_bytes(graph)
 
 
 def closeness(graph: EdgeList, *, is_scaled: bool = False) -> Steps[Array]:
@@ -29,21 +21,12 @@ def closeness(graph: EdgeList, *, is_scaled: bool = False) -> Steps[Array]:
     """
     lists = yield from compressed(graph._replace(weights=None), simple=True)
     reaching, hops = np.zeros((2, graph.nodes))
-    for begin in range(0, graph.nodes, _SOURCES):
-        frontier = np.arange(begin, min(begin + _SOURCES, graph.nodes))
-        seen, depth = np.zeros(graph.nodes, np.uint64), 0
-        seen[frontier] = np.uint64(1) << np.arange(len(frontier), dtype=np.uint64)
-        while len(frontier):
-            arrived, depth = np.zeros_like(seen), depth + 1
-            for tails, heads, _ in expand(lists, frontier):
-                np.bitwise_or.at(arrived, heads, seen.take(tails))
-                yield array_work(4 * len(heads))
-            arrived &= ~seen
-            seen |= arrived
-            frontier = arrived.nonzero()[0]
-            counts = np.bitwise_count(arrived.take(frontier)).astype(np.float64)
-            reaching[frontier] += counts
-            hops[frontier] += depth * counts
-            yield array_work(graph.nodes)
+    for step in levels(lists):
+        if not isinstance(step, Level):
+            yield step
+            continue
+        counts = np.bitwise_count(step.arrivals).astype(np.float64)
+        reaching[step.nodes] += counts
+        hops[step.nodes] += step.depth * counts
     scores: Array = reaching / np.maximum(hops, 1)
     return scores * reaching / max(graph.nodes - 1, 1) if is_scaled else scores

@@ -9,6 +9,9 @@ propose a few *candidates* for each node instead:
 
 Candidates are scored like any other pair, so an approximate result has exact scores.
 
+A filtered search finds neighbours only for its *sources*, and only among its *targets*. The caller
+numbers the targets first, so that they are a slice of each property.
+
 Ties go by a seeded hash of the pair. Were they to go to the same nodes, those would become hubs.
 """
 
@@ -23,7 +26,7 @@ from cluster_core.algorithms.property_similarity import Measure, Numbers, Vector
 from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.primitives.arrays import EMPTY, Array, spread
 
-__all__ = ["NO_NEIGHBOURS", "Neighbours", "Search", "knn", "knn_bytes"]
+__all__ = ["NO_NEIGHBOURS", "Neighbours", "Scope", "Search", "knn", "knn_bytes", "neighbours_bytes"]
 
 _SEARCH_WIDTH: Final = 64
 """The least number of neighbours that a search of the index keeps (HNSW's ``ef``)."""
@@ -59,6 +62,23 @@ class Search(NamedTuple):
     """Takes the number of dimensions."""
 
 
+class Scope(NamedTuple):
+    """The pairs that a search compares."""
+
+    sources: Array
+    targets: int
+    """The targets are the nodes below this number."""
+
+    @property
+    def pairs(self) -> int:
+        return len(self.sources) * self.targets - int((self.sources < self.targets).sum())
+
+    def repays_index(self, width: int) -> bool:
+        """Weigh scoring all pairs against adding each target and searching for each source."""
+        sources = len(self.sources)
+        return 2 * sources * self.targets > _PAIRS_PER_CANDIDATE * width * (sources + self.targets)
+
+
 class Neighbours(NamedTuple):
     firsts: Array
     seconds: Array
@@ -73,27 +93,36 @@ NO_NEIGHBOURS: Final = Neighbours(EMPTY, EMPTY, np.zeros(0), 0, 0)
 
 
 def knn_bytes(nodes: int, count: int, widths: Sequence[int]) -> int:
-    """``widths`` has the numbers in each property. The measures and the index are not included."""
+    """``widths`` has the numbers in each property. This omits measures, index and result."""
     count = min(count, nodes)
     block = min(min(nodes, _BLOCK_NODES) * nodes, _BLOCK_PAIRS + nodes)
     node_items = min(2 * count + 1, nodes) * max(widths)
     candidates = min(nodes * node_items, STEP_ITEMS + node_items)
-    return 64 * nodes * (3 + count) + 56 * block + 32 * candidates
+    return 192 * nodes + 56 * block + 32 * candidates
 
 
-def knn(measures: Sequence[Measure], nodes: int, search: Search) -> Steps[Neighbours]:
-    """Return pairs by their first node and then by rank. There must be at least two nodes."""
-    count = min(search.per_node, nodes - 1)
+def neighbours_bytes(sources: int, targets: int, count: int) -> int:
+    return 64 * sources * min(count, targets)
+
+
+def knn(
+    measures: Sequence[Measure], nodes: int, search: Search, scope: Scope | None = None
+) -> Steps[Neighbours]:
+    """Return pairs in the order of the sources, and then by rank."""
+    sources, targets = scope = scope or Scope(np.arange(nodes), nodes)
+    if not scope.pairs:
+        return NO_NEIGHBOURS
+    count = min(search.per_node, targets - int(sources.max() < targets))
     ties = _Ties(*random_bits(search.seed).random_raw((2, nodes)) | 1)
-    shortlist = yield from _shortlist(measures, ties, nodes, search)
+    shortlist = yield from _shortlist(measures, ties, scope, search)
     if shortlist is None:
-        best = yield from _among_all(measures, ties, nodes, np.arange(nodes), count)
+        best = yield from _among_all(measures, ties, targets, sources, count)
     else:
-        best = yield from _among_candidates(shortlist, ties, np.arange(nodes), count)
+        best = yield from _among_candidates(shortlist, ties, sources, count)
     seconds, scores = best
     is_kept = scores >= search.cutoff
-    firsts = np.arange(nodes, dtype=np.int32).repeat(is_kept.sum(axis=1))
-    considered = nodes * (nodes - 1 if shortlist is None else shortlist.size)
+    firsts = sources.astype(np.int32).repeat(is_kept.sum(axis=1))
+    considered = scope.pairs if shortlist is None else len(sources) * shortlist.size
     return Neighbours(firsts, seconds[is_kept], scores[is_kept], nodes, considered)
 
 
@@ -116,22 +145,23 @@ class _Ties(NamedTuple):
         return offsets
 
     def sorted_by(self, values: Array) -> Array:
-        """Return the nodes in the order of their values, and equal ones shuffled."""
-        return np.lexsort([self.as_second, values])
+        """Return the first nodes in the order of their ``values``, and equal ones shuffled."""
+        return np.lexsort([self.as_second[: len(values)], values])
 
 
 def _among_all(
-    measures: Sequence[Measure], ties: _Ties, nodes: int, chosen: Array, count: int
+    measures: Sequence[Measure], ties: _Ties, targets: int, chosen: Array, count: int
 ) -> Steps[_Best]:
     seconds, best = np.empty((len(chosen), count), np.int32), np.empty((len(chosen), count))
-    size = min(1 + _BLOCK_PAIRS // nodes, _BLOCK_NODES)
+    size = min(1 + _BLOCK_PAIRS // targets, _BLOCK_NODES)
     for begin in range(0, len(chosen), size):
         block = chosen[page := slice(begin, begin + size)]
         scores = yield from measures[0].score_all(block)
         for measure in measures[1:]:
             scores += yield from measure.score_all(block)
         scores /= len(measures)
-        scores[np.arange(len(block)), block] = -1
+        rows = (block < targets).nonzero()[0]
+        scores[rows, block[rows]] = -1
         seconds[page], best[page] = _highest(ties, block, scores, count)
         yield array_work(scores.size + 10 * count * len(block))
     return seconds, best
@@ -181,30 +211,32 @@ def _among_candidates(
 
 
 def _shortlist(
-    measures: Sequence[Measure], ties: _Ties, nodes: int, search: Search
+    measures: Sequence[Measure], ties: _Ties, scope: Scope, search: Search
 ) -> Steps[_Shortlist | None]:
     """Return None if all pairs are to be scored."""
     width = max(_SEARCH_WIDTH, 3 * search.per_node)
     match measures:
-        case [Numbers() as numbers] if nodes > width:
-            return _adjacent(numbers, ties, search.per_node)
-        case [Vectors() as vectors] if nodes > _PAIRS_PER_CANDIDATE * width:
-            return (yield from _indexed(vectors, ties, nodes, search, width))
+        case [Numbers() as numbers] if scope.targets > width:
+            return _adjacent(numbers, ties, scope.targets, search.per_node)
+        case [Vectors() as vectors] if scope.repays_index(width):
+            return (yield from _indexed(vectors, ties, scope, search, width))
     return None
 
 
-def _adjacent(numbers: Numbers, ties: _Ties, count: int) -> _Shortlist:
+def _adjacent(numbers: Numbers, ties: _Ties, targets: int, count: int) -> _Shortlist:
     """A node with more equals than candidates gets a window anywhere among them."""
-    ordered = numbers.values.take(order := ties.sorted_by(numbers.values))
-    ranks = np.empty_like(order)
+    ordered = numbers.values.take(order := ties.sorted_by(numbers.values[:targets]))
+    ranks = np.full(len(numbers.values), -1)
     ranks[order] = np.arange(len(order))
     window = np.arange(2 * count + 1)
 
     def candidates(nodes: Array) -> Array:
-        starts = (ranks[nodes] - count).clip(0, len(order) - len(window))
         values = numbers.values[nodes]
         equals_begin = ordered.searchsorted(values)
-        slack = ordered.searchsorted(values, "right") - equals_begin - len(window)
+        equals = ordered.searchsorted(values, "right") - equals_begin
+        among_equals = equals_begin + ties.offsets(nodes, equals)
+        centres = np.where(nodes < targets, ranks[nodes], among_equals)
+        starts, slack = (centres - count).clip(0, targets - len(window)), equals - len(window)
         starts = np.where(slack > 0, equals_begin + ties.offsets(nodes, slack + 1), starts)
         others: Array = order.take(starts[:, None] + window)
         return others
@@ -213,24 +245,24 @@ def _adjacent(numbers: Numbers, ties: _Ties, count: int) -> _Shortlist:
 
 
 def _indexed(
-    vectors: Vectors, ties: _Ties, nodes: int, search: Search, width: int
+    vectors: Vectors, ties: _Ties, scope: Scope, search: Search, width: int
 ) -> Steps[_Shortlist | None]:
     """Double ``width`` until the sample has the wanted recall. A tie counts as found."""
     index, count = search.new_index(vectors.dimensions), search.per_node
-    groups = yield from _equal_points(vectors, ties, nodes)
+    groups = yield from _equal_points(vectors, ties, scope.targets)
     for begin in range(0, len(groups.starts), index.step_size):
         keys = np.arange(begin, min(begin + index.step_size, len(groups.starts)))
         index.add(keys, vectors.points(groups.members[groups.starts[keys]]))
         yield _STEP_US
-    sample = shuffled(nodes, search.seed)[:_SAMPLE_NODES]
-    _, exact = yield from _among_all([vectors], ties, nodes, sample, count)
+    sample = scope.sources[shuffled(len(scope.sources), search.seed)[:_SAMPLE_NODES]]
+    _, exact = yield from _among_all([vectors], ties, scope.targets, sample, count)
     least = exact[:, -1:] * (1 - 1e-12)
 
     def candidates(width: int, block: Array) -> Array:
         found = index.nearest_to_each(vectors.points(block), width)
         return groups.some_members(ties, block, found[:, : count + 1], count + 1)
 
-    while nodes > _PAIRS_PER_CANDIDATE * width:
+    while scope.repays_index(width):
         shortlist = _Shortlist(vectors, partial(candidates, width), count, index.cost(width))
         _, scores = yield from _among_candidates(shortlist, ties, sample, count)
         if (scores >= least).mean() >= search.recall:
@@ -240,9 +272,10 @@ def _indexed(
 
 
 class _Groups(NamedTuple):
-    """Nodes with equal points. The index has each point once, since copies fill up its links."""
+    """Targets with equal points. The index has each point once, since copies fill up its links."""
 
     of_node: Array
+    """-1 for a node that is no target."""
     members: Array
     """By group, and shuffled within each."""
     starts: Array
@@ -253,7 +286,8 @@ class _Groups(NamedTuple):
         own = self.of_node[nodes, None]
         groups = np.hstack([own, found])
         sizes = self.sizes[groups]
-        sizes[:, 1:][(found == own) | (found < 0)] = 0
+        sizes[groups < 0] = 0
+        sizes[:, 1:][found == own] = 0
         taken = (count - sizes.cumsum(axis=1) + sizes).clip(0, sizes)
         owners, places = spread(ties.offsets(nodes[:, None], sizes).ravel(), taken.ravel())
         places = self.starts[groups].ravel()[owners] + places % sizes.ravel()[owners]
@@ -262,12 +296,13 @@ class _Groups(NamedTuple):
         return members
 
 
-def _equal_points(vectors: Vectors, ties: _Ties, nodes: int) -> Steps[_Groups]:
+def _equal_points(vectors: Vectors, ties: _Ties, targets: int) -> Steps[_Groups]:
     """Group by a hash. Its order is random, which suits the construction of the index."""
     factors = np.random.default_rng(0).integers(1 << 63, size=vectors.dimensions) | 1
-    hashes = np.empty(nodes, np.int64)
-    for page in pages(nodes, vectors.dimensions):
-        hashes[page] = vectors.points(page).view(np.int32) @ factors
+    hashes = np.empty(targets, np.int64)
+    for page in pages(targets, vectors.dimensions):
+        hashes[page] = vectors.points(np.arange(*page.indices(targets))).view(np.int32) @ factors
         yield array_work(STEP_ITEMS)
-    _, of_node, sizes = np.unique(hashes, return_inverse=True, return_counts=True)
-    return _Groups(of_node, ties.sorted_by(of_node), sizes.cumsum() - sizes, sizes)
+    _, of_target, sizes = np.unique(hashes, return_inverse=True, return_counts=True)
+    of_node = np.pad(of_target, (0, len(vectors.values) - targets), constant_values=-1)
+    return _Groups(of_node, ties.sorted_by(of_target), sizes.cumsum() - sizes, sizes)

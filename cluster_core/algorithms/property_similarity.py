@@ -3,6 +3,8 @@
 The formulas are those of Neo4j's Graph Data Science. A score ranges from 0 to 1, and is 0 where its
 formula is undefined. Each pair is scored on its own in double precision, so a score is symmetric,
 does not depend on its batch, and is exactly 1 for equal values.
+
+``score_all`` compares with the first ``targets`` nodes, which by default are all.
 """
 
 from collections.abc import Iterator
@@ -34,14 +36,15 @@ def _defined(scores: Array) -> Array:
 class Numbers:
     """``1 / (1 + |a - b|)``."""
 
-    def __init__(self, values: Array, is_missing: Array) -> None:
+    def __init__(self, values: Array, is_missing: Array, targets: int | None = None) -> None:
         self.values: Final = values
+        self._targets = np.arange(len(values[:targets]))
         self._is_known = ~is_missing
 
     def score_all(self, nodes: Array) -> Steps[Array]:
-        """Return a row for each of ``nodes``, with its score against every node."""
-        yield array_work(len(nodes) * len(self.values))
-        return self.score(nodes, np.arange(len(self.values))[None])
+        """Return a row for each of ``nodes``, with its score against every target."""
+        yield array_work(len(nodes) * len(self._targets))
+        return self.score(nodes, self._targets[None])
 
     @np.errstate(all="ignore")
     def score(self, nodes: Array, others: Array) -> Array:
@@ -59,7 +62,7 @@ class Vectors:
     METRICS: Final = ("COSINE", "EUCLIDEAN", "PEARSON")
 
     @np.errstate(all="ignore")
-    def __init__(self, values: Array, metric: str) -> None:
+    def __init__(self, values: Array, metric: str, targets: int | None = None) -> None:
         if metric == "PEARSON":
             values = values - values[:, :1]  # makes a constant vector exactly 0
             values -= values.mean(axis=1, keepdims=True)
@@ -67,20 +70,21 @@ class Vectors:
         self.dimensions: Final[int] = values.shape[1]
         self._is_angular = metric != "EUCLIDEAN"
         self._squares = np.vecdot(values, values)
+        self._targets, self._target_squares = values[:targets], self._squares[:targets]
         sample = values[:: 1 + len(values) // _CENTRE_SAMPLE]
         self._centre = np.nan_to_num(np.median(sample, axis=0))
 
     def score_all(self, nodes: Array) -> Steps[Array]:
-        """Return a row for each of ``nodes``, with its score against every node."""
+        """Return a row for each of ``nodes``, with its score against every target."""
         from scipy.spatial.distance import cdist
 
-        own, scores = self.values[nodes], np.empty((len(nodes), len(self.values)))
-        for page in pages(len(self.values), max(self.dimensions, len(nodes))):
+        own, scores = self.values[nodes], np.empty((len(nodes), len(self._targets)))
+        for page in pages(len(self._targets), max(self.dimensions, len(nodes))):
             if self._is_angular:
-                squares = self._squares[nodes, None], self._squares[page]
-                scores[:, page] = _by_angle(own[:, None], self.values[page], *squares)
+                squares = self._squares[nodes, None], self._target_squares[page]
+                scores[:, page] = _by_angle(own[:, None], self._targets[page], *squares)
             else:
-                scores[:, page] = _defined(1 / (1 + cdist(own, self.values[page])))
+                scores[:, page] = _defined(1 / (1 + cdist(own, self._targets[page])))
             yield array_work(scores[:, page].size * (1 + self.dimensions // 32))
         return scores
 
@@ -94,7 +98,7 @@ class Vectors:
         return _defined(1 / (1 + np.sqrt(np.vecdot(second, second))))
 
     @np.errstate(all="ignore")
-    def points(self, nodes: Array | slice) -> Array:
+    def points(self, nodes: Array) -> Array:
         """Return points in single precision, of which the nearer are the more similar.
 
         A vector without scores, such as one without a direction, is far from all others.
@@ -118,7 +122,9 @@ class Multisets:
 
     METRICS: Final = ("JACCARD", "OVERLAP")
 
-    def __init__(self, values: Array, is_padding: Array, metric: str) -> None:
+    def __init__(
+        self, values: Array, is_padding: Array, metric: str, targets: int | None = None
+    ) -> None:
         from scipy.sparse import csr_array
 
         self._is_overlap = metric == "OVERLAP"
@@ -132,14 +138,14 @@ class Multisets:
         distinct, items = np.unique(items, return_inverse=True)
         shape = len(values), len(distinct)
         self._matrix = csr_array((np.ones(len(items)), (owners, items)), shape=shape)
-        self._transposed = self._matrix.T.tocsr()
+        self._transposed = self._matrix[:targets].T.tocsr()
 
     def score_all(self, nodes: Array) -> Steps[Array]:
-        """Return a row for each of ``nodes``, with its score against every node."""
+        """Return a row for each of ``nodes``, with its score against every target."""
         common = (self._matrix[nodes] @ self._transposed).toarray()
         yield array_work(common.size + int(common.sum()))
-        own = self._sizes[nodes, None]
-        whole = np.minimum(own, self._sizes) if self._is_overlap else own + self._sizes - common
+        own, others = self._sizes[nodes, None], self._sizes[: common.shape[1]]
+        whole = np.minimum(own, others) if self._is_overlap else own + others - common
         common /= np.maximum(whole, 1)
         scores: Array = common
         return scores

@@ -34,37 +34,50 @@ class SimilarPairs(NamedTuple):
     seconds: Array
     similarities: Array
     compared: int
-    """The number of nodes whose degree is within the bounds."""
+    """The number of sources whose degree is within the bounds."""
 
 
-def similar_pairs_bytes(graph: EdgeList, per_node: int) -> int:
-    compared = min(graph.nodes, graph.edges)
-    step = 128 * min(compared * graph.edges, STEP_ITEMS + graph.edges)
-    return 96 * (graph.nodes + graph.edges) + 64 * compared * min(abs(per_node), compared) + step
+def similar_pairs_bytes(graph: EdgeList, sources: int, targets: int, per_node: int) -> int:
+    sources, targets = min(sources, graph.edges), min(targets, graph.edges)
+    step = 128 * min(sources * graph.edges, STEP_ITEMS + graph.edges)
+    return 96 * (graph.nodes + graph.edges) + 64 * sources * min(abs(per_node), targets) + step
 
 
-def similar_pairs(graph: EdgeList, comparison: Comparison) -> Steps[SimilarPairs]:
-    """Return pairs by their first node and then by rank, or with ``overall`` by rank alone."""
+def similar_pairs(
+    graph: EdgeList,
+    comparison: Comparison,
+    sources: Array | None = None,
+    targets: Array | None = None,
+) -> Steps[SimilarPairs]:
+    """Return pairs by their first node and then by rank, or with ``overall`` by rank alone.
+
+    Only ``sources`` are compared, and only with ``targets``. Both are sorted; None is all.
+    """
     matrix = (yield from compressed(graph, simple=graph.weights is None)).matrix()
     matrix.sum_duplicates()
     degrees = np.diff(matrix.indptr)
-    nodes = ((degrees >= comparison.degree_min) & (degrees <= comparison.degree_max)).nonzero()[0]
-    matrix, is_cosine = matrix[nodes], comparison.metric == "COSINE"
+    is_compared = (degrees >= comparison.degree_min) & (degrees <= comparison.degree_max)
+    sources, targets = (
+        is_compared.nonzero()[0] if nodes is None else nodes[is_compared[nodes]]
+        for nodes in (sources, targets)
+    )
+    is_cosine = comparison.metric == "COSINE"
     sizes = np.sqrt(matrix.power(2).sum(axis=1)) if is_cosine else matrix.sum(axis=1)
-    transposed = matrix.T.tocsr()
+    transposed = matrix[targets].T.tocsr()
+    matrix = matrix[sources]
     yield array_work(4 * graph.edges)
     paths = np.add.reduceat(
         np.diff(transposed.indptr).take(matrix.indices), matrix.indptr[:-1], dtype=np.int64
     )
     is_dense = comparison.cutoff <= 0  # nodes without a common neighbour count too
     found = [(EMPTY, EMPTY, np.zeros(0))]
-    for rows in cuts(np.maximum(paths, len(nodes) * is_dense), repeat(STEP_ITEMS)):
+    for rows in cuts(np.maximum(paths, len(targets) * is_dense), repeat(STEP_ITEMS)):
         if is_cosine or graph.weights is None:
             shared = matrix[rows] @ transposed
         else:
             shared = _shared_weights(matrix[rows], transposed)
         firsts, seconds, common = _entries(shared, is_dense)
-        firsts = firsts + rows.start
+        firsts, seconds = sources[rows].take(firsts), targets.take(seconds)
         scores = _scores(comparison.metric, common, sizes.take(firsts), sizes.take(seconds))
         is_kept = (scores >= comparison.cutoff) & (firsts != seconds)
         found.append(_best(firsts[is_kept], seconds[is_kept], scores[is_kept], comparison.per_node))
@@ -74,7 +87,7 @@ def similar_pairs(graph: EdgeList, comparison: Comparison) -> Steps[SimilarPairs
     if overall := comparison.overall:
         order = (-scores if overall > 0 else scores).argsort(kind="stable")[: abs(overall)]
         firsts, seconds, scores = firsts.take(order), seconds.take(order), scores.take(order)
-    return SimilarPairs(nodes.take(firsts), nodes.take(seconds), scores, len(nodes))
+    return SimilarPairs(firsts, seconds, scores, len(sources))
 
 
 def _shared_weights(rows: Any, transposed: Any) -> Any:

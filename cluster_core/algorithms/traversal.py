@@ -1,17 +1,26 @@
-"""Traversal: the expansion of a frontier, and breadth-first search in the order of its visits."""
+"""Traversal: the expansion of a frontier, and breadth-first search from one node or from all."""
 
 from collections.abc import Iterator
 from itertools import repeat
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from cluster_core.algorithms.graph import Csr, EdgeList, compressed
-from cluster_core.algorithms.steps import STEP_ITEMS, Steps
+from cluster_core.algorithms.steps import STEP_ITEMS, Steps, array_work
 from cluster_core.columns.primitives.arrays import Array, cuts, spread
 
-__all__ = ["breadth_first", "breadth_first_bytes", "expand"]
+__all__ = [
+    "WORD_SOURCES",
+    "Level",
+    "breadth_first",
+    "breadth_first_bytes",
+    "expand",
+    "levels",
+    "levels_bytes",
+]
 
+WORD_SOURCES: Final = 64
 _VISIT_WORK: Final = 5
 
 
@@ -51,3 +60,39 @@ def breadth_first(graph: EdgeList, source: int, targets: Array, depth_max: int) 
             tail += len(new)
         yield _VISIT_WORK + len(neighbours) // 100
     return queue[:head]
+
+
+class Level(NamedTuple):
+    """The nodes at one distance from any of :data:`WORD_SOURCES` consecutive sources."""
+
+    first_source: int
+    depth: int
+    nodes: Array
+    arrivals: Array
+    """A word for each of ``nodes``, with a bit for each source at that distance."""
+
+
+def levels_bytes(graph: EdgeList) -> int:
+    return 112 * graph.nodes + 24 * graph.edges + 80 * min(graph.edges, STEP_ITEMS)
+
+
+def levels(lists: Csr) -> Iterator[int | Level]:
+    """Search from every node. Yield the work of each step, and between them each level from 1.
+
+    This is multi-source breadth-first search (Then et al., 2014). A node has one word, with a bit
+    for each of 64 sources, so their searches share each pass over the edges.
+    """
+    for begin in range(0, lists.nodes, WORD_SOURCES):
+        frontier = np.arange(begin, min(begin + WORD_SOURCES, lists.nodes))
+        seen, depth = np.zeros(lists.nodes, np.uint64), 0
+        seen[frontier] = np.uint64(1) << np.arange(len(frontier), dtype=np.uint64)
+        while len(frontier):
+            arrived, depth = np.zeros_like(seen), depth + 1
+            for tails, heads, _ in expand(lists, frontier):
+                np.bitwise_or.at(arrived, heads, seen.take(tails))
+                yield array_work(4 * len(heads))
+            arrived &= ~seen
+            seen |= arrived
+            frontier = arrived.nonzero()[0]
+            yield Level(begin, depth, frontier, arrived.take(frontier))
+            yield array_work(lists.nodes)

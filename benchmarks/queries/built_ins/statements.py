@@ -35,7 +35,10 @@ _OPTIONS: Final = {
     "dijkstra": ["sourceNode: source", "targetNode: target"],
     "fastRP": ["embeddingDimension: 16"],
     "knn": ["nodeProperties: 'vector'", "topK: 2"],
+    "knn.filtered": ["nodeProperties: 'vector'", "topK: 2", "sourceNodeFilter: [source, target]"],
     "nodeSimilarity": ["topK: 2"],
+    "nodeSimilarity.filtered": ["topK: 2", "sourceNodeFilter: [source, target]"],
+    "scaleProperties": ["nodeProperties: 'vector'", "scaler: 'StdScore'"],
     "shortestPath.dijkstra": ["sourceNode: source", "targetNode: target"],
 }
 
@@ -96,8 +99,9 @@ def _algorithms() -> Iterator[Statement]:
 def _algorithm(name: str, algorithm: str, mode: str | None) -> Statement:
     """After a ``MATCH``, the mode ``write`` is part of its transaction, and can be rolled back."""
     procedure, options, after = PROCEDURES[name], [*_OPTIONS.get(algorithm, ())], []
-    # Closeness searches from every node, which among the links would take a minute.
-    graph, edges = ("parents", "PARENT") if algorithm == "closeness" else ("items", "LINKS")
+    # A search from every node would take a minute among the links.
+    is_quadratic = algorithm in ("allShortestPaths", "closeness")
+    graph, edges = ("parents", "PARENT") if is_quadratic else ("items", "LINKS")
     if mode is None:
         options += ["nodeLabels: 'Item'", f"relationshipTypes: '{edges}'"]
     elif mode in ("mutate", "write"):

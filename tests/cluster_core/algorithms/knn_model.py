@@ -3,7 +3,7 @@
 import math
 import statistics
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any
 
 import pytest
@@ -37,6 +37,9 @@ def require_nearest(
     metrics: Mapping[str, str],
     count: int,
     cutoff: float = 0,
+    *,
+    sources: Container[int] | None = None,
+    targets: Container[int] | None = None,
 ) -> None:
     """Require each node's best scores in order, and any nodes that have them."""
     found: list[dict[int, float]] = [{} for _ in nodes]
@@ -51,6 +54,8 @@ def require_nearest(
             )
             for second, other in enumerate(nodes)
             if second != first
+            and (sources is None or first in sources)
+            and (targets is None or second in targets)
         }
         best = sorted((it for it in scores.values() if it >= cutoff), reverse=True)[:count]
         assert [*found[first].values()] == pytest.approx(best, abs=1e-12)

@@ -161,7 +161,7 @@ def test_eigenvector_centrality_is_that_of_networkx(graph):
 
 @pytest.mark.parametrize("is_scaled", [False, True])
 def test_closeness_is_that_of_networkx(graph, is_scaled, monkeypatch):
-    monkeypatch.setattr(closeness, "_SOURCES", 16 if is_scaled else 64)
+    monkeypatch.setattr(traversal, "WORD_SOURCES", 16 if is_scaled else 64)
     expected = nx.closeness_centrality(reference(graph, nx.DiGraph), wf_improved=is_scaled)
     found = finished(closeness.closeness(graph, is_scaled=is_scaled))
     assert found == pytest.approx(in_order(expected))
@@ -377,7 +377,7 @@ def test_an_algorithm_allocates_no_more_than_it_declares(name, is_weighted, node
         ),
         "similarity": (
             lambda it: similarity.similar_pairs(it, similarity.Comparison()),
-            lambda it: similarity.similar_pairs_bytes(it, 10),
+            lambda it: similarity.similar_pairs_bytes(it, it.nodes, it.nodes, 10),
         ),
     }[name]
     ends = random.integers(0, nodes, (2, edges), np.int32)

@@ -1,14 +1,15 @@
 """Jobs: an algorithm with checked options, the forms of its result, and how it is run."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList
 from cluster_core.algorithms.steps import Steps, array_work, run_steps
-from cluster_core.columns.primitives.arrays import Array
-from cluster_core.cypher.procedures.algo.options import Options
+from cluster_core.columns.primitives.arrays import Array, compute
+from cluster_core.cypher.procedures.algo.options import FILTERS, Options
 from cluster_core.cypher.procedures.algo.subgraph import Shape, Subgraph
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.values import Datum, Kind
@@ -54,6 +55,9 @@ class Input(NamedTuple):
     """The subgraph's edges in the job's orientation."""
     nodes: Mapping[str, Array]
     """The indexes for :attr:`Job.nodes`."""
+    sources: Array | None = None
+    """The sorted indexes that pass the source filter, if there is one."""
+    targets: Array | None = None
 
 
 class Job(NamedTuple):
@@ -67,6 +71,10 @@ class Job(NamedTuple):
     """Bounds the further memory that depends on node properties."""
     column_bytes: Callable[[int, Mapping[str, Shape]], int] = lambda _nodes, _shapes: 0
     """The same from the number of nodes and the shapes of their properties, for estimates too."""
+    filters: Mapping[str, Datum] = {}
+    """The result of :meth:`Options.filters`."""
+    pair_bytes: Callable[[EdgeList, int, int], int] = lambda _graph, _sources, _targets: 0
+    """Bounds the further memory that depends on the numbers of sources and targets."""
 
 
 class Algorithm(NamedTuple):
@@ -90,8 +98,20 @@ async def run_job(call: Invocation, job: Job, subgraph: Subgraph) -> Any:
     }
     graph = await _oriented(call, subgraph, job.orientation)
     size = job.size_bytes(graph) + job.column_bytes(graph.nodes, subgraph.shapes())
+    sides = [await _passing(call, subgraph, job.filters.get(name), name) for name in FILTERS]
+    size += job.pair_bytes(graph, *(graph.nodes if side is None else len(side) for side in sides))
     call.keep(size + (job.feature_bytes(subgraph) if job.feature_bytes else 0))
-    return await run_steps(job.steps(Input(subgraph, graph, nodes)))
+    return await run_steps(job.steps(Input(subgraph, graph, nodes, *sides)))
+
+
+async def _passing(call: Invocation, subgraph: Subgraph, given: Datum, name: str) -> Array | None:
+    """Return the sorted indexes of the nodes that pass the filter ``name``, if it is given."""
+    if given is None:
+        return None
+    if type(given) is str:
+        return await compute(subgraph.graph.nodes, partial(subgraph.labelled, given))
+    indexes = await subgraph.indexes_of(call, given, name)
+    return await compute(len(indexes), lambda: np.unique(indexes))
 
 
 async def _oriented(call: Invocation, subgraph: Subgraph, orientation: str) -> EdgeList:
@@ -113,6 +133,7 @@ def page_rows(columns: Sequence[Array | None]) -> int:
     return max(_PAGE_VALUES // (_ROW_VALUES + int(width)), 1)
 
 
+@np.errstate(invalid="ignore")
 def distribution(values: Array) -> dict[str, Datum]:
     """Return the extremes, the mean and exact percentiles, or nothing if there are no values."""
     if not len(values):

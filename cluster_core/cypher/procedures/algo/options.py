@@ -5,13 +5,15 @@ from difflib import get_close_matches
 from typing import Final, NamedTuple
 
 from cluster_core.algorithms.graph import WEIGHT_MAX
+from cluster_core.algorithms.scaling import SCALERS, Scaler
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.arguments import option, strings
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["COMMON", "ORIENTATIONS", "Options", "Selection"]
+__all__ = ["COMMON", "FILTERS", "ORIENTATIONS", "Options", "Selection"]
 
 COMMON: Final = ("nodeLabels", "relationshipTypes", "concurrency")
+FILTERS: Final = ("sourceNodeFilter", "targetNodeFilter")
 ORIENTATIONS: Final = ("NATURAL", "REVERSE", "UNDIRECTED")
 _NAMES_MAX: Final = 1_000
 _SHOWN_CHARACTERS: Final = 60
@@ -98,6 +100,22 @@ class Options:
         if value not in choices:
             raise argument_error(f"the option `{name}` takes {', '.join(choices)}")
         return value
+
+    def scaler(self) -> Scaler:
+        """Read ``scaler``: a name, or a map with ``type`` and, for Log, ``offset``."""
+        given = self.value("scaler", Kind.STRING | Kind.MAP, "NONE")
+        settings = Options({"type": given} if type(given) is str else given, "type", "offset")
+        if (name := settings.required("type", Kind.STRING).upper()) not in SCALERS:
+            raise argument_error(f"the option `scaler` takes {', '.join(SCALERS)}")
+        if (offset := settings.value("offset", Kind.NUMBER, 0.0)) and name != "LOG":
+            raise argument_error("only the scaler Log takes an `offset`")
+        return Scaler(name, float(offset))
+
+    def filters(self) -> dict[str, Datum]:
+        """Return the filters in effect: each is a label, or nodes. An empty list is no filter."""
+        kinds = Kind.STRING | Kind.NODE | Kind.INTEGER | Kind.LIST
+        given = {name: self.value(name, kinds, []) for name in FILTERS}
+        return {name: value for name, value in given.items() if value != []}
 
     def selection(self) -> Selection:
         weight = self.value("relationshipWeightProperty", Kind.STRING)

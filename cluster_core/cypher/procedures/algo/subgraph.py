@@ -122,7 +122,11 @@ class Subgraph:
         """Return the shape of each node property."""
         return {}
 
-    def column(self, name: str) -> tuple[Array, Array]:
+    def labelled(self, label: str) -> Array:
+        """Return the sorted indexes of the nodes with a label."""
+        raise argument_error("a filter by label needs a named graph: use gds.graph.project()")
+
+    def column(self, name: str, rows: Array | None = None) -> tuple[Array, Array]:
         """Return a node property in 64 bits, and a mask of its missing numbers and padding."""
         raise argument_error("node properties need a named graph: use gds.graph.project()")
 

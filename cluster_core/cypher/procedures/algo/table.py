@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 
 from cluster_core.algorithms import components
+from cluster_core.algorithms.all_pairs import all_pairs, all_pairs_bytes
 from cluster_core.algorithms.betweenness import TooManyPaths, betweenness, betweenness_bytes
 from cluster_core.algorithms.closeness import closeness, closeness_bytes
 from cluster_core.algorithms.cores import core_numbers, core_numbers_bytes
@@ -48,12 +49,22 @@ from cluster_core.cypher.procedures.algo.jobs import (
     distribution,
 )
 from cluster_core.cypher.procedures.algo.knn import knn_job
-from cluster_core.cypher.procedures.algo.options import ORIENTATIONS, Options
+from cluster_core.cypher.procedures.algo.options import FILTERS, ORIENTATIONS, Options
 from cluster_core.cypher.procedures.algo.subgraph import Subgraph
 from cluster_core.cypher.procedures.arguments import strings
 from cluster_core.cypher.values import Datum, Kind
 
-__all__ = ["BFS", "BY_NODE", "DIJKSTRA", "KNN", "NODE_SIMILARITY", "TRIANGLES"]
+__all__ = [
+    "ALL_PAIRS",
+    "BFS",
+    "BY_NODE",
+    "DIJKSTRA",
+    "FILTERED_KNN",
+    "FILTERED_NODE_SIMILARITY",
+    "KNN",
+    "NODE_SIMILARITY",
+    "TRIANGLES",
+]
 
 _NODE_OR_ID: Final = Kind.NODE | Kind.INTEGER | Kind.STRING
 _FACTOR_MAX: Final = 1e6
@@ -63,18 +74,6 @@ _SIMILAR_NODES: Final = 10
 _UP_TO_1: Final = float(np.nextafter(1, 2))
 
 # Centrality.
-
-_SCALERS: Final[dict[str, Callable[[Array], tuple[Datum, Datum]]]] = {
-    "NONE": lambda scores: (scores, 1),
-    "MINMAX": lambda scores: (scores - scores.min(), np.ptp(scores)),
-    "MAX": lambda scores: (scores, scores.max()),
-    "MEAN": lambda scores: (scores - scores.mean(), np.ptp(scores)),
-    "CENTER": lambda scores: (scores - scores.mean(), 1),
-    "STDSCORE": lambda scores: (scores - scores.mean(), scores.std()),
-    "L1NORM": lambda scores: (scores, scores.sum()),
-    "L2NORM": lambda scores: (scores, np.linalg.norm(scores)),
-}
-"""Each returns a dividend and a divisor."""
 
 
 def _scores(scores: Array, **more: Datum) -> NodeValues:
@@ -87,7 +86,7 @@ def _ranking(
     layout_of: Callable[[EdgeList], Steps[Incoming]],
 ) -> Job:
     """The job of a power iteration. ``rank`` takes the layout, the limits and the sources."""
-    scaler = options.choice("scaler", [*_SCALERS])
+    scaler = options.scaler()
     setup = int(options.is_gds)  # GDS counts the initialization as an iteration
     limits = options.count("maxIterations", 20) - setup, options.number("tolerance", 1e-7)
     orientation = options.choice("orientation", ORIENTATIONS)
@@ -96,8 +95,7 @@ def _ranking(
     def steps(given: Input) -> Steps[NodeValues]:
         layout = yield from given.subgraph.layout((layout_of, orientation), layout_of(given.graph))
         ranking = yield from rank(layout, *limits, given.nodes.get("sourceNodes"))
-        scores, divisor = _SCALERS[scaler if given.graph.nodes else "NONE"](ranking.scores)
-        scores = scores / divisor if divisor else np.zeros(len(scores))
+        scores, _ = scaler.scale(ranking.scores)
         iterations = setup + ranking.iterations
         return _scores(scores, ranIterations=iterations, didConverge=ranking.has_converged)
 
@@ -363,7 +361,7 @@ def _rank_limit(options: Options, suffix: str, default: int) -> int:
     return int(top if bottom == default else -bottom)
 
 
-def _node_similarity(options: Options) -> Job:
+def _node_similarity(options: Options, *, is_filtered: bool = False) -> Job:
     comparison = Comparison(
         options.choice("similarityMetric", METRICS),
         options.number("similarityCutoff", 1e-42, _UP_TO_1),
@@ -375,9 +373,11 @@ def _node_similarity(options: Options) -> Job:
     if options.value("useComponents", Kind.BOOLEAN, False) and not comparison.cutoff:
         raise argument_error("the option `useComponents` needs a `similarityCutoff` above 0")
     return Job(
-        partial(similar_pairs_bytes, per_node=comparison.per_node),
-        lambda given: similar_pairs(given.graph, comparison),
+        lambda _: 0,
+        lambda given: similar_pairs(given.graph, comparison, given.sources, given.targets),
         options.choice("orientation", ORIENTATIONS),
+        filters=options.filters() if is_filtered else {},
+        pair_bytes=partial(similar_pairs_bytes, per_node=comparison.per_node),
     )
 
 
@@ -601,11 +601,29 @@ KNN: Final = Algorithm(
     ),
     summary={**NODE_SIMILARITY.summary, **_PROGRESS, "nodePairsConsidered": _I},
 )
+FILTERED_NODE_SIMILARITY: Final = NODE_SIMILARITY._replace(
+    name="nodeSimilarity.filtered",
+    description="The targets whose neighbours are most similar to those of each source.",
+    plan=partial(_node_similarity, is_filtered=True),
+    options=(*NODE_SIMILARITY.options, *FILTERS),
+)
+FILTERED_KNN: Final = KNN._replace(
+    name="knn.filtered",
+    description="The targets whose properties are most similar to those of each source.",
+    plan=partial(knn_job, is_filtered=True),
+    options=(*KNN.options, *FILTERS, "seedTargetNodes"),
+)
 DIJKSTRA: Final = Algorithm(
     "dijkstra",
     "The cheapest paths from one node.",
     _dijkstra,
     (*_DIRECTED, "sourceNode", "targetNode", "targetNodes"),
+)
+ALL_PAIRS: Final = Algorithm(
+    "allShortestPaths",
+    "The distance from each node to each node that it reaches.",
+    lambda _: Job(all_pairs_bytes, lambda given: all_pairs(given.graph)),
+    _WEIGHTED,
 )
 BFS: Final = Algorithm(
     "bfs", "The nodes in breadth-first order.", _bfs, ("sourceNode", "targetNodes", "maxDepth")

@@ -27,6 +27,7 @@ from cluster_core.graph.model.values import INT_MIN
 
 __all__ = [
     "ALL",
+    "NAN_ITEM",
     "Graph",
     "Label",
     "Relationships",
@@ -39,6 +40,7 @@ __all__ = [
     "name_of",
     "node_ids",
     "node_indexes",
+    "padding",
     "require_known",
     "select",
     "selection_bytes",
@@ -49,6 +51,8 @@ __all__ = [
 
 ALL: Final = "__ALL__"
 """The label or type of elements that were projected without one."""
+NAN_ITEM: Final = np.copysign(np.nan, -1)
+"""NaN as an item of a computed list. Its sign tells it from padding."""
 _SELECTED_EDGE_BYTES: Final = 48
 _NAMES_SHOWN: Final = 20
 
@@ -159,10 +163,18 @@ def missing_items(values: Array) -> Array:
     return mask
 
 
+def padding(lists: Array) -> Array:
+    """Return a mask of the places beyond the end of each list."""
+    mask = missing_items(lists)
+    if lists.dtype.kind == "f":
+        mask &= ~np.signbit(lists)
+    return mask
+
+
 def is_missing(values: Array) -> Array:
     if values.ndim == 1:
         return missing_items(values)
-    return np.asarray(missing_items(values[:, :1]).any(axis=1))
+    return np.asarray(padding(values[:, :1]).any(axis=1))
 
 
 def shape_of(dimensions: Sequence[int], dtype: DTypeLike) -> Shape:
@@ -173,9 +185,9 @@ def values_of(column: Array) -> list[Datum]:
     """Convert to Cypher values. A missing list is null."""
     values: list[Datum] = column.tolist()
     if column.ndim > 1:
-        padding = missing_items(column).sum(axis=1)
-        for row in padding.nonzero()[0].tolist():
-            values[row] = values[row][: -padding[row]] or None
+        surplus = padding(column).sum(axis=1)
+        for row in surplus.nonzero()[0].tolist():
+            values[row] = values[row][: -surplus[row]] or None
     return values
 
 
@@ -275,16 +287,25 @@ class Selected(Subgraph):
             if is_missing(column).any():
                 raise argument_error(f"a node lacks the property `{name}`: project a default")
             if missing_items(column).any():
-                raise argument_error(f"the lists in the property `{name}` differ in length")
+                raise argument_error(
+                    f"the lists in the property `{name}` differ in length, or have NaN"
+                )
         return np.column_stack(columns)
 
     def shapes(self) -> dict[str, Shape]:
         return {name: shape_of(it.shape, it.dtype) for name, it in self.whole.properties.items()}
 
-    def column(self, name: str) -> tuple[Array, Array]:
+    def labelled(self, label: str) -> Array:
+        require_known([label], self.whole.labels, "label")
+        indexes: Array = self.whole.labels[label].members.take(self.nodes_in_whole).nonzero()[0]
+        return indexes
+
+    def column(self, name: str, rows: Array | None = None) -> tuple[Array, Array]:
         require_known([name], self.whole.properties, "node property")
         column = self.whole.properties[name]
-        if len(self.nodes_in_whole) < len(column):
+        if rows is not None:
+            column = column[self.nodes_in_whole[rows]]
+        elif len(self.nodes_in_whole) < len(column):
             column = column[self.nodes_in_whole]
         column = column.astype(np.float64 if column.dtype.kind == "f" else np.int64, copy=False)
         return column, missing_items(column)

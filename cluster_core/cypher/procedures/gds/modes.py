@@ -1,10 +1,10 @@
 """The ``gds.<algorithm>.<mode>`` procedures, generated from the table of algorithms.
 
-An algorithm's result has a *form*: values by node, pairs of nodes, paths, visits or triangles. A
-form knows how to stream, write and mutate its results.
+An algorithm's result has a *form*: values by node, pairs of nodes, paths, visits, distances or
+triangles. A form knows how to stream, write and mutate its results.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from cluster_core.algorithms.graph import EdgeList
+from cluster_core.algorithms.steps import run_steps
 from cluster_core.columns.primitives.arrays import Array, compute
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.procedures.algo.jobs import (
@@ -24,9 +25,12 @@ from cluster_core.cypher.procedures.algo.jobs import (
 )
 from cluster_core.cypher.procedures.algo.options import Options
 from cluster_core.cypher.procedures.algo.table import (
+    ALL_PAIRS,
     BFS,
     BY_NODE,
     DIJKSTRA,
+    FILTERED_KNN,
+    FILTERED_NODE_SIMILARITY,
     KNN,
     NODE_SIMILARITY,
     TRIANGLES,
@@ -48,6 +52,7 @@ from cluster_core.cypher.procedures.gds.graph import (
     selection_bytes,
 )
 from cluster_core.cypher.procedures.gds.graph_procedures import projected_size
+from cluster_core.cypher.procedures.gds.scaling import SCALE_PROPERTIES
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Procedure, built_in
 from cluster_core.cypher.values import Datum, Kind
 
@@ -153,12 +158,18 @@ _VALUES: Final = _Form(
 # Pairs.
 
 
+def _pair_pages(run: _Run, pairs: Sequence[Array]) -> Iterator[Iterator[tuple[Datum, ...]]]:
+    """``pairs`` starts with the first nodes, the second nodes, and a number for each pair."""
+    ids = run.subgraph.node_ids
+    for begin in range(0, len(pairs[0]), _PAGE):
+        firsts, seconds, numbers = (column[begin : begin + _PAGE] for column in pairs[:3])
+        yield zip(ids[firsts].tolist(), ids[seconds].tolist(), numbers.tolist(), strict=True)
+
+
 async def _stream_pairs(run: _Run) -> Pages:
-    pairs, ids = run.result, run.subgraph.node_ids
-    for begin in range(0, len(pairs.firsts), _PAGE):
-        firsts, seconds, similarities = (column[begin : begin + _PAGE] for column in pairs[:3])
+    for page in _pair_pages(run, run.result):
         await run.call.spend(_PAGE)
-        yield zip(ids[firsts].tolist(), ids[seconds].tolist(), similarities.tolist(), strict=True)
+        yield page
 
 
 async def _save_pairs(run: _Run) -> int:
@@ -218,6 +229,22 @@ _VISITS: Final = _PATHS._replace(
     stream=lambda run: paths.stream_visits(run.call, run.subgraph, run.result),
     save=lambda run: run.save(Relationships(run.result[:-1], run.result[1:], {})),
     modes=("stream", "stats", "mutate"),
+)
+
+# Distances.
+
+
+async def _stream_distances(run: _Run) -> Pages:
+    while (distances := await run_steps(run.result.next_page())) is not None:
+        for page in _pair_pages(run, distances):
+            await run.call.spend(_PAGE)
+            yield page
+
+
+_DISTANCES: Final = _PAIRS._replace(
+    columns={"sourceNodeId": _I, "targetNodeId": _I, "distance": Kind.FLOAT},
+    stream=_stream_distances,
+    modes=("stream",),
 )
 
 # Triangles.
@@ -309,10 +336,9 @@ class _Mode:
         nodes, edges, shapes = await projected_size(call, graph, options.value("username", _S))
         shape = np.broadcast_to(np.int32(0), edges * (2 if job.orientation == "UNDIRECTED" else 1))
         weights = None if options.selection().weight is None else shape
-        size = selection_bytes(nodes, edges) + job.size_bytes(
-            EdgeList(nodes, shape, shape, weights)
-        )
-        size += job.column_bytes(nodes, shapes)
+        sizes = EdgeList(nodes, shape, shape, weights)
+        size = selection_bytes(nodes, edges) + job.size_bytes(sizes)
+        size += job.column_bytes(nodes, shapes) + job.pair_bytes(sizes, nodes, nodes)
         return estimate(call, self.algorithm.name, size, nodes, edges)
 
     def procedures(self) -> Iterator[Procedure]:
@@ -342,10 +368,13 @@ _ACTIONS: Final = {
 _TARGETS: Final = ("targetNode", "targetNodes")
 _SINGLE_SOURCE: Final = tuple(name for name in DIJKSTRA.options if name not in _TARGETS)
 _FORMS: Final = (
-    *((algorithm, _VALUES) for algorithm in BY_NODE),
+    *((algorithm, _VALUES) for algorithm in (*BY_NODE, SCALE_PROPERTIES)),
     (NODE_SIMILARITY, _PAIRS),
+    (FILTERED_NODE_SIMILARITY, _PAIRS),
     (KNN, _NEIGHBOURS),
+    (FILTERED_KNN, _NEIGHBOURS),
     (BFS, _VISITS),
+    (ALL_PAIRS, _DISTANCES),
     (DIJKSTRA._replace(name="shortestPath.dijkstra"), _PATHS),
     (DIJKSTRA._replace(name="allShortestPaths.dijkstra", options=_SINGLE_SOURCE), _PATHS),
 )

@@ -348,13 +348,16 @@ async def test_a_search_beyond_the_memory_limit_is_refused() -> None:
 async def test_the_estimate_bounds_the_memory(
     node: KotobaCluster, properties: Any, top: int
 ) -> None:
+    await require_bounded(node, "knn", {"nodeProperties": properties, "topK": top})
+
+
+async def require_bounded(node: KotobaCluster, algorithm: str, config: dict[str, Any]) -> None:
     await rows_of(node, WAVES, nodes=400, width=100)
-    config = {"nodeProperties": properties, "topK": top}
-    estimate = await row_of(node, "CALL gds.knn.stats.estimate('g', $c)", c=config)
-    await rows_of(node, "CALL gds.knn.stats('g', $c)", c=config)  # imports scipy
+    estimate = await row_of(node, f"CALL gds.{algorithm}.stats.estimate('g', $c)", c=config)
+    await rows_of(node, call := f"CALL gds.{algorithm}.stats('g', $c)", c=config)  # imports scipy
     tracemalloc.start()
     try:
-        await rows_of(node, "CALL gds.knn.stats('g', $c)", c=config)
+        await rows_of(node, call, c=config)
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
