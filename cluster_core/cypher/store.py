@@ -22,6 +22,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
+from collections.abc import Set as AbstractSet
 from typing import Any, Final, Literal, NamedTuple, Protocol
 
 from cluster_core.columns.primitives.arrays import Spend
@@ -220,6 +221,8 @@ class IndexQuery(NamedTuple):
     where: Sequence[Condition] = ()
     is_clause: bool = False
     """It comes from ``SEARCH``, whose errors are not those of a procedure."""
+    among: AbstractSet[bytes] | None = None
+    """The identities of the only elements that can be hits. They change no score."""
 
 
 class Cardinality(Protocol):

@@ -36,6 +36,7 @@ __all__ = [
     "NotLoaded",
     "Path",
     "Relationship",
+    "identity_of",
     "kind_of",
     "lacks_properties",
     "with_elements",
@@ -270,6 +271,11 @@ KINDS: Final[dict[type, Kind]] = {
     VectorValue: Kind.VECTOR,
     UuidValue: Kind.UUID,
 }
+
+
+def identity_of(element: Element) -> bytes:
+    """Return a unique key for the element that hashes faster than the element itself."""
+    return element.id + element.source.id if type(element) is Relationship else element.id
 
 
 def lacks_properties(kind: Kind) -> str:

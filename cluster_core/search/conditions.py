@@ -1,9 +1,12 @@
 """The conditions of a filtered search. They are apart from ``filters.py``, which loads numpy."""
 
 from bisect import bisect_right
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-__all__ = ["Condition"]
+__all__ = ["FEW_CANDIDATES", "Condition"]
+
+FEW_CANDIDATES: Final = 2_000
+"""A search among so many entities scores each of them, and so is exact."""
 
 
 class Condition(NamedTuple):

@@ -9,6 +9,7 @@ invisible there, so they may be advanced while searches run.
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from itertools import repeat
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -194,6 +195,16 @@ class VersionedRows:
             mask = mask.copy()
             mask[rows] = False
         return mask
+
+    def live_rows(self, identities: Iterable[bytes]) -> Array:
+        """Return the current rows of those entities that have one."""
+        rows = np.fromiter(map(self._live.get, identities, repeat(-1)), np.int64)
+        found: Array = rows[rows >= 0]
+        return found
+
+    def ended(self, mask: Array) -> Array:
+        """Return the rows of a mask that are no longer current."""
+        return (mask > self._is_live[: len(mask)]).nonzero()[0]
 
     def within(self, mask: Array, chosen: list[Partition], partitions: Partitions) -> Array:
         """Restrict a mask to the rows of some partitions. The result never changes either."""

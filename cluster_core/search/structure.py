@@ -18,12 +18,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar, Final, NamedTuple, Protocol
 
+import numpy as np
+
 from cluster_core.columns.primitives.arrays import Array
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition
 from cluster_core.search.workers import Spend, unmetered
 
-__all__ = ["NO_COUNTS", "Counts", "Hits", "Structure", "sum_of"]
+__all__ = ["NO_COUNTS", "Counts", "Hits", "Structure", "mask_of", "sum_of"]
 
 
 class Hits(NamedTuple):
@@ -54,6 +56,12 @@ def sum_of(parts: Sequence[Counts]) -> Counts:
     )
     words = [dict(sum(map(Counter, some), Counter[str]())) for some in expansions]
     return Counts(list(map(sum, primary)), list(map(sum, secondary)), words)
+
+
+def mask_of(rows: Array, length: int) -> Array:
+    mask = np.zeros(length, np.bool_)
+    mask[rows] = True
+    return mask
 
 
 class Structure[Entry, Query](Protocol):
@@ -115,6 +123,7 @@ class Structure[Entry, Query](Protocol):
         extra: Sequence[Entry],
         spend: Spend = unmetered,
         totals: Counts = NO_COUNTS,
+        among: Array | None = None,
     ) -> Hits:
         """Return the best ``limit`` matches, or all, among the visible rows and ``extra``.
 
@@ -125,6 +134,9 @@ class Structure[Entry, Query](Protocol):
 
         If this structure has only a part of the index, ``totals`` is the sum of the :meth:`counts`
         of all parts.
+
+        With ``among``, which lists visible rows in ascending order, no other row is a hit. The
+        statistics remain those of all visible rows.
 
         No more than a second or a pass over the index lies between two calls of ``spend``.
         """

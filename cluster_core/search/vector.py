@@ -16,9 +16,9 @@ from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.columns.primitives.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
-from cluster_core.search.conditions import Condition
+from cluster_core.search.conditions import FEW_CANDIDATES, Condition
 from cluster_core.search.filters import Filters, Keys
-from cluster_core.search.structure import NO_COUNTS, Counts, Hits
+from cluster_core.search.structure import NO_COUNTS, Counts, Hits, mask_of
 from cluster_core.search.vector_graph import GraphOptions
 from cluster_core.search.vector_space import VectorSpace
 from cluster_core.search.workers import Spend, unmetered
@@ -194,12 +194,16 @@ class VectorStructure:
         extra: Sequence[_Entry],
         spend: Spend = unmetered,
         totals: Counts = NO_COUNTS,
+        among: Array | None = None,
     ) -> Hits:
         rows, scores = EMPTY, np.zeros(0, np.float32)
         vector, where = query
         if (space := self._spaces.get(len(vector))) is not None:
+            if among is not None:
+                is_visible = mask_of(among, len(is_visible))
             is_candidate = self._filters.narrowed(is_visible, where)
-            rows, scores = space.search(vector, limit, is_candidate, spend)
+            is_exact = among is not None and len(among) <= FEW_CANDIDATES
+            rows, scores = space.search(vector, None if is_exact else limit, is_candidate, spend)
         if own := [
             index
             for index, entry in enumerate(extra)

@@ -44,6 +44,9 @@ V0_10_GENERATED_SECRET: Final = 14
 V0_10_VECTORS_AND_UUIDS: Final = 14
 """``VECTOR`` and ``UUID`` values may be stored and sent, and constraints may name their types."""
 
+V0_10_SEARCH_CANDIDATES: Final = 14
+"""A sharded search may name the only entities that a holder is to rank."""
+
 
 def require_version(current: int, needed: int, feature: str) -> None:
     """Raise InvalidRequest if ``feature`` is not available at the ``current`` cluster version."""

@@ -6,7 +6,7 @@ predicates.
 """
 
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias, cast
 
 from cluster_core.cypher.parser.clauses import Change, SortKey
 from cluster_core.cypher.parser.expressions import (
@@ -372,6 +372,14 @@ class CallProcedure(_Clause):
     optional: bool
     streams: bool = False
     """Although it writes, it passes on each row at once. Only a loop has such a call."""
+    is_search: bool = False
+    """It runs a ``SEARCH``. A last argument beyond the procedure's own is a subquery for the
+    candidates, and ``where`` then tests a hit for being one (``binder/search.py``)."""
+
+    @property
+    def candidates(self) -> Nested | None:
+        has_extra = self.is_search and len(self.arguments) > len(self.procedure.takes)
+        return cast("Nested", self.arguments[-1]) if has_extra else None
 
 
 @dataclass(slots=True)

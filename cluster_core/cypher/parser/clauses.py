@@ -48,13 +48,17 @@ class Hint(Placed):
 
 @dataclass(slots=True)
 class Search(Placed):
-    """``SEARCH element IN (VECTOR INDEX index FOR vector WHERE … LIMIT limit) SCORE AS score``"""
+    """``SEARCH element IN (kind INDEX index FOR query … LIMIT limit) SCORE AS score``"""
 
     element: Variable
-    index: str
-    vector: Expression
-    filter: Expression
-    """A list of conjuncts, each a list of a property's name, an operator and a value."""
+    kind: Literal["vector", "fulltext"]
+    index: Expression
+    query: Expression
+    options: Expression
+    """For a vector, a list of conjuncts, each a list of a property's name, an operator and a value.
+    For a text, a map that may have ``analyzer``.
+    """
+    skip: Expression | None
     limit: Expression
     score: Variable | None
 

@@ -148,7 +148,7 @@ def _in_clauses(parts: Iterable[clauses.Clause | clauses.Change]) -> _Candidates
             case clauses.Match(patterns, where):
                 yield from _in_patterns(patterns, are_searched=True)
                 yield from _in_condition(where)
-                yield from _in_values([part.search.vector] if part.search else [])
+                yield from _in_values([part.search.query] if part.search else [])
             case clauses.Filter(condition):
                 yield from _in_condition(condition)
             case clauses.When(queries=queries):

@@ -1,7 +1,8 @@
 """Plan builder: a pipeline under construction, and the planning state of a statement."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, cast
@@ -77,6 +78,8 @@ class Statement:
     priced_alternatives: int = 0
     has_order: bool = False
     """An operator planned so far produces its rows in an order that the client may rely on."""
+    is_ranked: bool = False
+    """A ``SEARCH`` has been planned, whose order all later patterns keep."""
     scan_starts: list[int] = field(default_factory=list)
     """The slots at which patterns start by searching the cache, other than by a unique key."""
     anchor: int | None = None
@@ -113,6 +116,15 @@ class Statement:
                 elements += 0 if link else self.estimates.count("nodes", move.what.labels)
                 combines |= place > 0 and move.what.how == "scan" and move.rows > 1
         return elements if combines else None
+
+    @contextmanager
+    def unpriced(self) -> Iterator[None]:
+        """Plan patterns that will rarely run, and so must not decide how the statement does."""
+        costs = self.cost, self.scan_cost, self.spared_cost, self.hops
+        moves, starts = len(self.moves), len(self.scan_starts)
+        yield
+        self.cost, self.scan_cost, self.spared_cost, self.hops = costs
+        del self.moves[moves:], self.scan_starts[starts:]
 
     def count_scan(self, cost: float) -> None:
         self.cost += cost
@@ -177,7 +189,8 @@ class PlanBuilder:
         if issubclass(kind, OrderedStage):
             stage = partial(stage, order_slot=self.order_slot, write_order=self.write_order)
         self.statement.has_written |= issubclass(kind, OrderedStage | Delete)
-        if issubclass(kind, InterleavingStage) and self.feeds_writes and self.statement.has_order:
+        keeps_order = self.statement.is_ranked or (self.feeds_writes and self.statement.has_order)
+        if issubclass(kind, InterleavingStage) and keeps_order:
             stage = partial(stage, order_tag=self.statement.slot())
         self.operators.append(
             Operator(name, details, kind, stage, self.rows, variables, self.inner)

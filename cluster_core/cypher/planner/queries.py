@@ -50,6 +50,7 @@ from cluster_core.cypher.planner.projections import (
     plan_projection,
 )
 from cluster_core.cypher.planner.regret import Guarantees
+from cluster_core.cypher.planner.search import plan_search
 from cluster_core.cypher.planner.semi_joins import hashed_if_cheaper
 from cluster_core.cypher.planner.sniffing import PlanVariants, Probe
 from cluster_core.cypher.planner.subplans import sharing_key, subplan_of, subplan_of_exists
@@ -281,6 +282,8 @@ def _clause(
             _unwind(clause.source, clause.slot, builder)
         case bound_tree.LoadCsv():
             _load_csv(clause, builder)
+        case bound_tree.CallProcedure(candidates=bound_tree.Nested(_, candidates)):
+            plan_search(clause, candidates, builder, _query)
         case bound_tree.CallProcedure():
             _procedure(clause, builder)
         case bound_tree.Foreach():
@@ -535,6 +538,7 @@ def _call_loop(clauses: list[bound_tree.Clause], builder: PlanBuilder) -> None:
 
 def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     procedure, builder.statement.has_order = call.procedure, True
+    builder.statement.is_ranked |= call.is_search
     is_eager = procedure.writes and not (procedure.in_transactions or call.streams)
     wrapped = is_eager or (call.optional and bool(procedure.gives))
     inner = builder.branch() if wrapped else builder

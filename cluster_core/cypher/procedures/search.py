@@ -1,6 +1,6 @@
 """The procedures of vector and full-text indexes, and those that run a ``SEARCH`` clause."""
 
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from functools import partial
 from typing import Final
@@ -8,6 +8,7 @@ from typing import Final
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error, type_error
 from cluster_core.cypher.parser.clauses import CreateIndex
 from cluster_core.cypher.procedures.arguments import option, present
+from cluster_core.cypher.procedures.best_matches import Hit, Matches, best_matches
 from cluster_core.cypher.procedures.search_filter import condition_of
 from cluster_core.cypher.procedures.signatures import (
     Invocation,
@@ -29,7 +30,7 @@ _LIMIT_MAX: Final = (1 << 31) - 1
 _RANGE_BYTES: Final = 150
 
 
-async def _hits(call: Invocation, query: IndexQuery) -> Pages:
+async def _hits(call: Invocation, query: IndexQuery) -> AsyncGenerator[list[Hit]]:
     async with aclosing(call.store.search(query, call.keep, call.searched)) as pages:
         async for page in pages:
             yield page
@@ -43,30 +44,67 @@ def _nearest(of: Of, call: Invocation, name: Datum, count: Datum, vector: Datum)
     return _hits(call, IndexQuery(name, "vector", of, vector, limit=count))
 
 
-async def _search(
-    of: Of, call: Invocation, name: Datum, limit: Datum, vector: Datum, predicates: Datum
+async def _search_vector(
+    of: Of,
+    call: Invocation,
+    name: Datum,
+    query: Datum,
+    predicates: Datum,
+    limit: Datum,
+    matches: Matches | None = None,
 ) -> Pages:
     """A null vector has no neighbours, but the index and the predicates must still be valid."""
-    if vector is not None and type(vector) is not list:
-        raise type_error(f"SEARCH takes a list of numbers after FOR, not {kind_of(vector)}")
-    count, where = 0 if vector is None else _search_limit(limit), []
+    if query is not None and type(query) is not list:
+        raise type_error(f"SEARCH takes a list of numbers after FOR, not {kind_of(query)}")
+    count, where = 0 if query is None else _row_count(limit, "LIMIT"), []
     for key, operator, value in predicates:
         where.append(condition := await condition_of(key, operator, value, call.spend))
         call.keep(sum(_RANGE_BYTES + len(begin) + len(end) for begin, end in condition.ranges))
-    query = IndexQuery(name, "vector", of, vector, limit=count, where=where, is_clause=True)
-    async with aclosing(_hits(call, query)) as pages:
+    search = IndexQuery(name, "vector", of, query, limit=count, where=where, is_clause=True)
+    async with aclosing(_hits_among(call, search, matches)) as pages:
         async for page in pages:
             yield page
 
 
-def _search_limit(limit: Datum) -> int:
+def _search_text(
+    of: Of,
+    call: Invocation,
+    name: Datum,
+    query: Datum,
+    options: Datum,
+    limit: Datum,
+    skip: Datum,
+    matches: Matches | None = None,
+) -> Pages:
+    """A null text has no hits, but the index must still be valid."""
+    texts = {"FULLTEXT INDEX": name, "WITH ANALYZER": options.get("analyzer", "")}
+    for keyword, text in (texts if query is None else texts | {"FOR": query}).items():
+        if type(text) is not str:
+            raise type_error(f"SEARCH takes a string after {keyword}, not {_kind_name(text)}")
+    count, skip = 0 if query is None else _row_count(limit, "LIMIT"), _row_count(skip, "SKIP")
+    analyzer = options.get("analyzer")
+    search = IndexQuery(name, "fulltext", of, query, skip, count, analyzer, is_clause=True)
+    return _hits_among(call, search, matches)
+
+
+def _hits_among(call: Invocation, query: IndexQuery, matches: Matches | None) -> Pages:
+    if matches is None or not query.limit:
+        return _hits(call, query)
+    return best_matches(partial(_hits, call), query, matches)
+
+
+def _row_count(count: Datum, keyword: str) -> int:
     """As in Neo4j, a float will do, which is what JavaScript sends."""
-    if type(limit) not in (int, float):
-        given = "null" if limit is None else kind_of(limit)
-        raise type_error(f"the LIMIT of SEARCH must be an integer, not {given}")
-    if not 0 <= limit <= _LIMIT_MAX:
-        raise argument_error(f"the LIMIT of SEARCH must be from 0 to {_LIMIT_MAX:,}, not {limit}")
-    return int(limit)
+    if type(count) not in (int, float):
+        raise type_error(f"the {keyword} of SEARCH must be an integer, not {_kind_name(count)}")
+    if not 0 <= count <= _LIMIT_MAX:
+        message = f"the {keyword} of SEARCH must be from 0 to {_LIMIT_MAX:,}, not {count}"
+        raise argument_error(message)
+    return int(count)
+
+
+def _kind_name(value: Datum) -> str:
+    return "null" if value is None else str(kind_of(value))
 
 
 def _matching(of: Of, call: Invocation, name: Datum, text: Datum, options: Datum) -> Pages:
@@ -122,21 +160,21 @@ def _queries(of: Of, noun: str, kind: Kind) -> Iterator[Procedure]:
     )
 
 
-def _search_procedure(of: Of, kind: Kind) -> Procedure:
-    return built_in(
-        "SEARCH",
-        {"indexName": Kind.STRING, "limit": Kind.ANY, "vector": Kind.ANY, "filter": Kind.LIST},
-        {"element": kind, "score": Kind.FLOAT},
-        partial(_search, of),
-        "Returns the nearest elements that satisfy every [property, operator, value], best first.",
-        ranked_by=1,
-        privilege="match",
-    )
+def _search_procedures(of: Of, kind: Kind) -> dict[tuple[str, Of], Procedure]:
+    declare = partial(built_in, ranked_by=1, privilege="match")
+    gives = {"element": kind, "score": Kind.FLOAT}
+    takes = {"indexName": Kind.ANY, "query": Kind.ANY, "options": Kind.ANY, "limit": Kind.ANY}
+    vector = partial(_search_vector, of), "Returns the nearest elements, best first."
+    text = partial(_search_text, of), "Returns the elements that match a query, best first."
+    return {
+        ("vector", of): declare("SEARCH", takes, gives, *vector),
+        ("fulltext", of): declare("SEARCH", takes | {"skip": Kind.ANY}, gives, *text),
+    }
 
 
-SEARCH_PROCEDURES: Final[dict[Of, Procedure]] = {
-    "nodes": _search_procedure("nodes", Kind.NODE),
-    "edges": _search_procedure("edges", Kind.RELATIONSHIP),
+SEARCH_PROCEDURES: Final = {
+    **_search_procedures("nodes", Kind.NODE),
+    **_search_procedures("edges", Kind.RELATIONSHIP),
 }
 """The procedures behind ``SEARCH``. They are not registered, so ``CALL`` cannot reach them."""
 

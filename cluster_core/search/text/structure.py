@@ -24,7 +24,7 @@ from cluster_core.common.scheduling.time_slice import in_chunks
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
 from cluster_core.search.conditions import Condition
-from cluster_core.search.structure import NO_COUNTS, Counts, Hits
+from cluster_core.search.structure import NO_COUNTS, Counts, Hits, mask_of
 from cluster_core.search.text.analyzers import Analyzer, analyzer_named
 from cluster_core.search.text.candidates import CandidateSearch
 from cluster_core.search.text.config import ANALYZER, text_config
@@ -299,10 +299,12 @@ class TextStructure:
         extra: Sequence[Entry],
         spend: Spend = unmetered,
         totals: Counts = NO_COUNTS,
+        among: Array | None = None,
     ) -> Hits:
         if limit == 0:
             return Hits(EMPTY, np.zeros(0))
-        (reader, end), visible = self._indexed, is_visible.data
+        is_candidate = is_visible if among is None else mask_of(among, len(is_visible))
+        (reader, end), visible = self._indexed, is_candidate.data
         counts = totals = self._shared(totals)
         similar = self._similar(query, is_visible, extra, spend)
         needed = True, len(self._groups) > 1, bool(query.fuzzy)
@@ -320,9 +322,11 @@ class TextStructure:
         translation = Translation(weights, partial(self._vocabulary, is_visible), similar, spend)
         ranking = CandidateSearch(reader, end, self._statistics, translation).ranking(query.root)
         count = reader.size if reader.size <= SMALL_INDEX else 1024 if limit is None else limit + 6
-        if totals.primary:  # most rows may be those of partitions that other servers search
-            count = count * self._live_rows // max(int(np.count_nonzero(is_visible)), 1) or count
+        if totals.primary or among is not None:  # most rows may be no candidates of this search
+            count = count * self._live_rows // max(int(np.count_nonzero(is_candidate)), 1) or count
         while True:
+            if among is not None and len(among) <= count:  # fewer than tantivy would return
+                return self._best(query, weights, limit, among.tolist(), extra, spend)
             spend(min(count, reader.size))
             rows, bound, total = ranking(count)
             if limit is None and total > count:

@@ -37,6 +37,8 @@ class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
     secondary: list[_Count] = []
     expansions: list[dict[str, _Count]] = []
     """The rest of the statistics."""
+    among: bytes | None = None
+    """The concatenated identities of the only entities that can be hits."""
 
     def __post_init__(self) -> None:
         if not 0 <= self.point.timestamp < TIMESTAMP_MAX:

@@ -10,6 +10,9 @@ statement times out. The error is ``too_large`` only if the index fits on none o
 ``unavailable`` if one is down or building. A holder charges a search to its own memory budget. It
 pins no rows between requests, so a late page of a stream may need an index of the old snapshot.
 
+A search among candidates sends each holder those of its partitions. If they are too many, or a
+holder may be of the previous release, it sends none, and its caller drops the other hits.
+
 Prefixes and patterns have a constant score, and need no statistics. Equal scores are ordered by id,
 but which of them make a limit depends on the holders.
 """
@@ -26,7 +29,9 @@ from cluster_core.columns.primitives.arrays import EMPTY
 from cluster_core.columns.shard import Traffic
 from cluster_core.common.resources.memory import Reservation
 from cluster_core.common.scheduling.deadlines import left_ms
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES, NodeId, Partition, group_of, name_of
+from cluster_core.common.versioning.versions import V0_10_SEARCH_CANDIDATES
 from cluster_core.coordinator.derived.search.indexes import SearchIndexes
 from cluster_core.coordinator.derived.search.local_index import LocalIndex
 from cluster_core.coordinator.derived.search.local_searcher import EXTRA_US, LocalSearcher
@@ -44,6 +49,11 @@ BUILD_PATIENCE_S: Final = 0.05
 """A holder waits this long for its build. Then it refuses, so that another replica is asked."""
 ANSWER_HITS_MAX: Final = 1_000_000
 """The most hits from one server. They take up to 25 MB, and must fit the queue of its link."""
+CANDIDATES_MAX: Final = 1_000_000
+"""The most candidates that are sent. They take up to 16 MB."""
+_CANDIDATES_PER_TURN: Final = 2_000
+_CANDIDATE_BYTES: Final = 100
+_SENT_COPIES: Final = 3
 _HITS_MAX: Final = 1 << 31
 _HIT_BYTES: Final = 200
 """A hit in an answer, and its entry in the table of identities."""
@@ -76,6 +86,7 @@ class ShardedSearcher:
         self._keep = keep
         self._traffic = traffic
         self._hidden: Collection[bytes] = ()
+        self._among: defaultdict[Partition, bytearray] | None = None
         self._totals: Counts | None = None
         self._suspects: set[NodeId] = set()
         self._rows: dict[bytes, int] = {}
@@ -84,6 +95,19 @@ class ShardedSearcher:
     def begin(self, hidden: Collection[bytes]) -> int:
         self._hidden = sorted(hidden)
         return _HITS_MAX
+
+    async def choose(self, identities: Collection[bytes]) -> None:
+        """Ask the holders for hits among these entities only, if that is possible."""
+        is_understood = self._router.cluster_version() >= V0_10_SEARCH_CANDIDATES
+        if not is_understood or len(identities) > CANDIDATES_MAX:
+            return
+        width = _width_of(self._index)
+        self._keep(_SENT_COPIES * width * len(identities))
+        partition_of, self._among = self._router.partitions.of, defaultdict(bytearray)
+        async for some in in_slices(identities, _CANDIDATES_PER_TURN):
+            for identity in some:
+                if len(identity) == width:  # that of an uncommitted element is longer
+                    self._among[partition_of(identity[-ID_BYTES:])] += identity
 
     def identity(self, row: int) -> bytes:
         return self._identities[row]
@@ -106,7 +130,7 @@ class ShardedSearcher:
 
     def _merged(self, answers: list[SearchAnswer], own: Hits, limit: int) -> Hits:
         """Select the best hits. Equal scores are ordered by id, wherever they were found."""
-        width = ID_BYTES * (1 + self._index.definition.for_relationships)
+        width = _width_of(self._index)
         identities = b"".join(answer.identities for answer in answers)
         ids = np.frombuffer(identities, ">u8")[:: width // ID_BYTES]
         ties = np.concatenate([np.arange(len(own.rows), dtype=np.uint64), ids])
@@ -184,7 +208,7 @@ class ShardedSearcher:
     def _request(
         self, wanted: list[Partition], limit: int, totals: Counts, deadline: float
     ) -> SearchRequest:
-        partition_of, chosen = self._router.partitions.of, set(wanted)
+        partition_of, chosen, among = self._router.partitions.of, set(wanted), self._among
         query = cast("str | list[float]", self._query.query)  # it has been parsed
         if isinstance(query, str):  # no message can have a lone surrogate
             query = query.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
@@ -201,7 +225,12 @@ class ShardedSearcher:
             list(self._query.where),
             totals.secondary,
             totals.expansions,
+            None if among is None or not limit else b"".join(among[it] for it in wanted),
         )
+
+
+def _width_of(index: LocalIndex) -> int:
+    return ID_BYTES * (1 + index.definition.for_relationships)
 
 
 def _names(servers: Collection[NodeId]) -> str:
@@ -226,11 +255,20 @@ async def serve(
             chosen = [it for it in request.partitions if it in content.cursor.states]
             with content.rows.pinned(point.timestamp):
                 searcher = LocalSearcher(content, point.timestamp, searches.workers, keep)
+                if request.among is not None:
+                    keep(_CANDIDATE_BYTES * len(request.among) // ID_BYTES)
                 return await _answer(searches, searcher, chosen, request)
     except TimeoutError:
         raise OutcomeUnknown("a replica has not finished a search in time") from None
     finally:
         memory.release()
+
+
+async def _split(joined: bytes, width: int) -> set[bytes]:
+    identities = set[bytes]()
+    async for starts in in_slices(range(0, len(joined), width), _CANDIDATES_PER_TURN):
+        identities.update([joined[at : at + width] for at in starts])
+    return identities
 
 
 async def _answer(
@@ -246,6 +284,8 @@ async def _answer(
     if not request.limit:
         primary, secondary, expansions = await searcher.counts(query)
         return SearchAnswer(chosen, primary, secondary=secondary, expansions=expansions)
+    if request.among is not None:
+        await searcher.choose(await _split(request.among, _width_of(searches.by_id(request.index))))
     totals = Counts(request.totals, request.secondary, request.expansions)
     rows, scores = await searcher.best(query, min(request.limit, most), (), totals)
     if len(rows) > ANSWER_HITS_MAX:

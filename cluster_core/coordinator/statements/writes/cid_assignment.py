@@ -20,13 +20,13 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.scheduler import give_way
 from cluster_core.common.types import ID_BYTES, Digest
 from cluster_core.coordinator.statements.reads.creation_order import ReplacedNonces
-from cluster_core.coordinator.statements.writes.elements import identity_of, is_new
+from cluster_core.coordinator.statements.writes.elements import is_new
 from cluster_core.coordinator.statements.writes.size_advice import too_large
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer, differences
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.semantics.ids import integer_id_of
 from cluster_core.cypher.semantics.property_values import are_short
-from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
+from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship, identity_of
 from cluster_core.graph.evaluation.decompose_transaction import PlacedOperation
 from cluster_core.graph.evaluation.parts import NOT_YET
 from cluster_core.graph.indexes.unique import UniqueIndexes, partition_of_key, unique_keys

@@ -12,9 +12,8 @@ from cluster_core.catalog.schema.indexes import IndexTable
 from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.coordinator.statements.reads.snapshot_reader import SnapshotReader
-from cluster_core.coordinator.statements.writes.elements import identity_of
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
-from cluster_core.cypher.values import Element, Relationship
+from cluster_core.cypher.values import Element, Relationship, identity_of
 from cluster_core.graph.evaluation.edge_keys import duplicate_edge
 from cluster_core.graph.indexes.unique import (
     NO_UNIQUE_INDEXES,

@@ -16,7 +16,7 @@ from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.writes.write_memory import ELEMENT_BYTES, MemoryAccount
 from cluster_core.cypher.semantics.property_values import are_short
 from cluster_core.cypher.semantics.sizes import property_text_bytes
-from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.cypher.values import Element, Node, Relationship, identity_of
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.entities import Entity, Vertex
 from cluster_core.graph.model.float_lists import is_vector
@@ -24,7 +24,7 @@ from cluster_core.graph.model.records import EDGE, VERTEX
 from cluster_core.graph.model.values import Value
 from cluster_core.scan.scatter_gather import CHUNK
 
-__all__ = ["Elements", "identity_of", "is_new", "weight_of_all", "weight_of_short"]
+__all__ = ["Elements", "is_new", "weight_of_all", "weight_of_short"]
 
 _DEFAULT_HELD_MAX: Final = LimitConfig().query_held_max
 """``query_held_max`` applies to write transactions only if it is configured."""
@@ -81,11 +81,6 @@ def _have_short_values(maps: list[dict[str, Value]]) -> bool:
 def is_new(element: Element) -> bool:
     """Return whether the element was created by the transaction rather than read."""
     return len(element.id) != ID_BYTES
-
-
-def identity_of(element: Element) -> bytes:
-    """Return a unique key for the element that hashes faster than the element itself."""
-    return element.id + element.source.id if type(element) is Relationship else element.id
 
 
 class Elements:

@@ -38,10 +38,10 @@ from cluster_core.coordinator.statements.writes.checked_buffer import (
     subject_of,
     words_of,
 )
-from cluster_core.coordinator.statements.writes.elements import Elements, identity_of, is_new
+from cluster_core.coordinator.statements.writes.elements import Elements, is_new
 from cluster_core.coordinator.statements.writes.write_buffer import State, differences, state_of
 from cluster_core.cypher.store import BLIND, Intent, PlainMaps
-from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.cypher.values import Element, Node, Relationship, identity_of
 from cluster_core.errors import Forbidden
 from cluster_core.graph.model.blocks import present
 from cluster_core.graph.model.values import Value

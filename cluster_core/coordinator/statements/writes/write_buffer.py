@@ -13,7 +13,6 @@ from cluster_core.coordinator.statements.writes.change_index import ChangeIndexe
 from cluster_core.coordinator.statements.writes.counters import Counters
 from cluster_core.coordinator.statements.writes.elements import (
     Elements,
-    identity_of,
     is_new,
     weight_of_short,
 )
@@ -24,7 +23,7 @@ from cluster_core.cypher.functions.apoc.virtual import is_virtual
 from cluster_core.cypher.semantics.property_values import are_short, with_float_lists
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import BLIND, Intent, Links, PlainMaps
-from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.cypher.values import Element, Node, Relationship, identity_of
 from cluster_core.errors import InvalidRequest, RequestError, TooLarge
 from cluster_core.graph.evaluation.node_usage import NO_USAGE, NodeUsage, usage_of
 from cluster_core.graph.model.blocks import present

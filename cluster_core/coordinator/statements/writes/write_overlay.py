@@ -30,7 +30,6 @@ from cluster_core.coordinator.statements.writes.adjacency_cache import Adjacency
 from cluster_core.coordinator.statements.writes.change_index import labels_of
 from cluster_core.coordinator.statements.writes.elements import (
     Elements,
-    identity_of,
     weight_of_all,
 )
 from cluster_core.coordinator.statements.writes.seek_directory import SeekDirectories
@@ -43,7 +42,7 @@ from cluster_core.cypher.semantics.property_values import (
     values_key,
 )
 from cluster_core.cypher.store import Links, Of, Search
-from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.cypher.values import Datum, Element, Node, Relationship, identity_of
 from cluster_core.errors import TooLarge
 from cluster_core.graph.indexes.definitions import IndexDefinition, properties_of
 from cluster_core.graph.indexes.unique import UniqueKey

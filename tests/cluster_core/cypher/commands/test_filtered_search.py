@@ -24,19 +24,19 @@ SCHEMA = (
     f"CREATE VECTOR INDEX cites FOR ()-[r:CITES|QUOTES]-() ON (r.v) WITH [r.year] {EUCLIDEAN}",
     "CREATE FULLTEXT INDEX words FOR (n:Doc) ON EACH [n.text]",
 )
-NEAR = "CALL test.nodes($name, $limit, $vector, $filter) YIELD element RETURN collect(element.k)"
+NEAR = "CALL test.nodes($name, $vector, $filter, $limit) YIELD element RETURN collect(element.k)"
 TENANT = [["tenant", "=", 1]]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def server():
-    for of, procedure in SEARCH_PROCEDURES.items():
-        register(replace(procedure, name=f"test.{of}"))
+    for of in ("nodes", "edges"):
+        register(replace(SEARCH_PROCEDURES["vector", of], name=f"test.{of}"))
     async with single_node(ClusterConfig(partition_count=2)) as server:
         for command in SCHEMA:
             await rows_of(server, command)
         yield server
-    for of in SEARCH_PROCEDURES:
+    for of in ("nodes", "edges"):
         unregister(f"test.{of}")
 
 
@@ -95,7 +95,7 @@ async def test_relationships_of_several_types_are_filtered(node):
         "MATCH (n:Doc) CREATE (n)-[:CITES {v: [n.k], year: n.k}]->(n), "
         "(n)-[:QUOTES {v: [n.k + 0.5], year: n.k}]->(n)",
     )
-    call = "CALL test.edges('cites', 3, [0], [['year', '>=', 7]]) YIELD element AS r"
+    call = "CALL test.edges('cites', [0], [['year', '>=', 7]], 3) YIELD element AS r"
     found = await value_of(node, f"{call} RETURN collect(type(r) + r.year)")
     assert found == ["CITES7", "QUOTES7", "CITES8"]
 

@@ -64,10 +64,10 @@ SEARCHES = {
     f"MATCH (d:A) {NEAR} [1.0, 0.0] LIMIT 2) SCORE AS s RETURN d.i, s": [[1, 1.0], [3, 0.5]],
     f"MATCH (d) WHERE s < 1 {NEAR} [1.0, 0.0] LIMIT 2) SCORE AS s RETURN d.i": [[3]],
     f"MATCH (d) {NEAR} [1.0, 0.0] WHERE 2 > d.t >= 1 LIMIT 2) RETURN d.i": [[1], [4]],
-    f"MATCH (d)-->() {NEAR} [-1.0, 0.0] LIMIT 2) RETURN d.i": [[3]],
+    f"MATCH (d)-->() {NEAR} [-1.0, 0.0] LIMIT 2) RETURN d.i": [[3], [1]],
     f"MATCH (d {{i: 3}}) MATCH (d) {NEAR} [1.0, 0.0] LIMIT 3) SCORE AS s RETURN s": [[0.5]],
     f"""MATCH (e) OPTIONAL MATCH (d) {NEAR} e.v WHERE d.t = e.t LIMIT 1) WHERE d.i < 4
-    RETURN e.i, d.i ORDER BY e.i""": [[1, 1], [2, None], [3, 3], [4, None]],
+    RETURN e.i, d.i ORDER BY e.i""": [[1, 1], [2, None], [3, 3], [4, 1]],
 }
 
 
@@ -159,7 +159,6 @@ async def test_mistakes_and_missing_features_are_named(node):
         f"MATCH (d) {NEAR} [1] WHERE d.t <> 1 LIMIT 1) RETURN d": "can only test properties",
         f"MATCH (d) {NEAR} [1] WHERE d.t = COUNT {{ (d)--() }} LIMIT 1) RETURN d": "cannot use `d`",
         f"MATCH (e) {NEAR} [1] LIMIT 1) RETURN e": "not a node or a relationship of this MATCH",
-        "MATCH (d) SEARCH d IN (FULLTEXT INDEX i FOR 'a' LIMIT 1) RETURN d": "no full-text index",
         "RETURN ai.text.embed('a', 'b')": "ai.* is not supported",
         "CALL apoc.trigger.list()": "triggers are not supported",
         "RETURN s'{1}'": "string interpolation is not supported",

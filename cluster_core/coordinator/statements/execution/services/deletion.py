@@ -15,12 +15,12 @@ from cluster_core.common.scheduling.time_slice import in_chunks, in_slices
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.coordinator.statements.execution.context import StatementContext
 from cluster_core.coordinator.statements.reads.snapshot_reader import PAGE_MAX
-from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
+from cluster_core.coordinator.statements.writes.elements import Elements
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.coordinator.statements.writes.write_overlay import WriteOverlay
 from cluster_core.cypher.errors import StillConnected
 from cluster_core.cypher.store import Links
-from cluster_core.cypher.values import Element, Node
+from cluster_core.cypher.values import Element, Node, identity_of
 from cluster_core.errors import TooLarge
 from cluster_core.scan.scatter_gather import CHUNK
 from cluster_core.scan.task_context import PAUSE_AFTER

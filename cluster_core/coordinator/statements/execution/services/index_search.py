@@ -14,7 +14,7 @@ import numpy as np
 
 from cluster_core.columns.primitives.arrays import EMPTY, compute
 from cluster_core.columns.shard import Traffic
-from cluster_core.common.scheduling.time_slice import TimeSlice
+from cluster_core.common.scheduling.time_slice import TimeSlice, in_slices
 from cluster_core.common.types import ID_BYTES
 from cluster_core.coordinator.derived.search.local_searcher import LocalSearcher
 from cluster_core.coordinator.derived.search.sharded import ShardedSearcher
@@ -22,11 +22,11 @@ from cluster_core.coordinator.statements.execution.context import StatementConte
 from cluster_core.coordinator.statements.reads.restricted_reader import RestrictedReader
 from cluster_core.coordinator.statements.reads.snapshot_reader import KINDS, SnapshotReader
 from cluster_core.coordinator.statements.writes.change_index import labels_of
-from cluster_core.coordinator.statements.writes.elements import Elements, identity_of
+from cluster_core.coordinator.statements.writes.elements import Elements
 from cluster_core.coordinator.statements.writes.write_buffer import WriteBuffer
 from cluster_core.cypher.errors import ProcedureCallFailed, argument_error, type_error
 from cluster_core.cypher.store import IndexQuery
-from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.cypher.values import Element, Node, Relationship, identity_of
 from cluster_core.errors import InvalidRequest, Unavailable
 from cluster_core.graph.indexes.definitions import IndexDefinition, properties_of
 from cluster_core.graph.model.records import EDGE
@@ -40,6 +40,8 @@ FIRST_HITS: Final = 16
 GROWTH: Final = 16
 PAGE_MAX: Final = 256
 _ENTRIES_PER_TURN: Final = 100
+_IDENTITIES_PER_TURN: Final = 5_000
+_KIND_NAMES: Final = {"vector": "vector", "fulltext": "full-text"}
 
 _Page = list[tuple[Element, float]]
 _Searcher = LocalSearcher | ShardedSearcher
@@ -77,7 +79,7 @@ class IndexSearch:
         searcher, pin = await self._searcher(definition, point, query, keep, traffic)
         self._context.searches.metrics.searches += 1
         self._context.reads.count_index_read(definition.id)
-        skip, left = query.skip, query.limit
+        skip, left, time_slice = query.skip, query.limit, TimeSlice(_IDENTITIES_PER_TURN)
         with pin:
             async with aclosing(self._ranked(definition, searcher, query)) as ranked:
                 async for hits in ranked:
@@ -88,6 +90,7 @@ class IndexSearch:
                         yield page
                     if left is not None and not (left := left - len(page)):
                         return
+                    await time_slice.spend(len(hits.rows))
 
     async def _searcher(
         self,
@@ -164,7 +167,15 @@ class IndexSearch:
         extra = await self._own_entries(definition, searcher)
         most = searcher.begin(self._changed) + len(extra)
         parsed = _parsed(searcher, query)
-        wanted = min(_first_count(query), most)
+        wanted = _first_count(query)
+        if (among := query.among) is not None:
+            if not among:
+                return
+            await searcher.choose(among)
+            # The other extra entries count for the statistics, and so may be hits too.
+            async for own in in_slices(self._own, _IDENTITIES_PER_TURN):
+                wanted += sum(identity_of(it) not in among for it in own)
+        wanted = min(wanted, most)
         seen, ceiling = EMPTY, np.inf
         while wanted:
             hits = await searcher.best(parsed, wanted, extra)
@@ -181,11 +192,14 @@ class IndexSearch:
             seen, wanted = np.concatenate([seen, new.rows]), min(wanted * GROWTH, most)
 
     async def _resolved(self, searcher: _Searcher, hits: Hits, query: IndexQuery) -> _Page:
-        """Return the elements of hits, without those that the transaction has superseded."""
+        """Return the elements of hits, without those that are superseded or no candidates."""
         rows = hits.rows.tolist()
         stored = {row: searcher.identity(row) for row in rows if row >= 0}
         stored = {row: it for row, it in stored.items() if it not in self._changed}
         elements: dict[int, Element] = {row: self._own[~row] for row in rows if row < 0}
+        if (among := query.among) is not None:
+            stored = {row: it for row, it in stored.items() if it in among}
+            elements = {row: it for row, it in elements.items() if identity_of(it) in among}
         if query.of == "nodes":
             elements.update(zip(stored, map(self._elements.node, stored.values()), strict=True))
         else:
@@ -219,12 +233,13 @@ class IndexSearch:
 
 def _checked_for_clause(index: IndexDefinition | None, query: IndexQuery) -> IndexDefinition:
     """Return the index that ``SEARCH`` names, or raise an error with Neo4j's code."""
-    name = f"`{query.name:.256}`"
+    name, kind = f"`{query.name:.256}`", _KIND_NAMES[query.kind]
     if index is None:
-        message = f"There is no vector index {name}. SHOW VECTOR INDEXES lists them."
+        message = f"There is no {kind} index {name}. SHOW {query.kind.upper()} INDEXES lists them."
         raise argument_error(message).coded("Schema.IndexNotFound")
     if index.kind != query.kind:
-        raise argument_error(f"SEARCH needs a vector index, but {name} is a full-text index")
+        other = _KIND_NAMES[index.kind]
+        raise argument_error(f"this SEARCH needs a {kind} index, but {name} is a {other} index")
     if index.for_relationships != (query.of == "edges"):
         noun = "relationship" if index.for_relationships else "node"
         raise type_error(f"the index {name} is on {noun}s, so SEARCH needs a {noun} variable")
