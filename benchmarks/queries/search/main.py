@@ -10,13 +10,14 @@ import typer
 
 from benchmarks.harness.command import say
 from benchmarks.harness.cypher.kotoba import Kotoba
-from benchmarks.queries.search import algorithms, knn, text, vectors
+from benchmarks.queries.search import algorithms, knn, patterns, text, vectors
 from benchmarks.queries.search.bench import Bench, Measurement
 from benchmarks.queries.search.report import report
 
 WORKLOADS: Final[Mapping[str, Callable[[Bench], Iterable[Measurement]]]] = {
     "algorithms": algorithms.run,
     "vectors": vectors.run,
+    "patterns": patterns.run,
     "knn": knn.run,
     "text": text.run,
 }
