@@ -64,6 +64,20 @@ assert gds.knn.write(graph, "ALIKE", "score", **alike).relationships_written == 
 assert gds.knn.mutate(graph, "ALIKE", "score", **alike).did_converge
 assert gds.graph.relationships.drop(graph, "ALIKE").deleted_relationships == 20
 
+sides = {"source_node_filter": "Cook", "target_node_filter": "Dish"}
+assert len(gds.knn.filtered.stream(graph, **alike, **sides, seed_target_nodes=True)) == 16
+assert gds.knn.filtered.stats(graph, **alike, **sides).similarity_pairs == 16
+assert gds.knn.filtered.write(graph, "MAY_COOK", "s", **alike, **sides).relationships_written == 16
+assert len(gds.node_similarity.filtered.stream(graph, "Cook", "Cook")) == 24
+assert gds.node_similarity.filtered.stats(graph, "Cook", "Cook").similarity_pairs == 24
+assert len(gds.all_shortest_paths.stream(graph)) == 40
+assert gds.all_shortest_paths.estimate(graph).bytes_max > 0
+scale = gds.scale_properties
+assert max(scale.stream(graph, ["i"], "MinMax").scaledProperty) == [1.0]
+assert scale.stats(graph, ["i"], "Max").scaler_statistics == {"i": {"absMax": [7.0]}}
+assert scale.mutate(graph, "log", ["i"], {"type": "Log", "offset": 1}).node_properties_written == 10
+assert scale.write(graph, "scaled", ["i"], "StdScore").node_properties_written == 10
+
 first, second = (gds.util.find_node_id(["Cook"], {"i": i}) for i in (0, 1))
 dijkstra, weighted = gds.shortest_path.dijkstra, {"relationship_weight_property": "times"}
 assert dijkstra.stream(graph, first, [second], **weighted).totalCost.tolist() == [3]
