@@ -39,6 +39,7 @@ class MetaGroup:
         self._router = router.for_catalog()
         self._view = router
         self.cluster_version = router.cluster_version
+        self.value_gate = router.value_gate
         self._rpc = router.rpc
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000

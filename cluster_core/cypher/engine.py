@@ -41,7 +41,6 @@ from cluster_core.cypher.statements import Program, Streaming, Table
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, TooLarge
-from cluster_core.graph.model.value_gate import check_values, require_new_types
 
 __all__ = ["prepare", "run_fragment"]
 
@@ -195,9 +194,9 @@ class _QueryProgram(PreparedQuery):
         parameters = {**parameters, **self.lifted} if self.lifted else parameters
         if self.mode != "explain":
             self.require(parameters)
-        check_values(parameters, function_context.cluster_version)
+        function_context.value_gate.check(parameters)
         if self.general.info.builds_vector_or_uuid:
-            require_new_types(function_context.cluster_version)
+            function_context.value_gate.require_open()
         variant, stats, bounds = self.general, None, (governor, self.limits)
         start = partial(ExecutionContext, store, parameters, function_context)
         if self.variants is not None:

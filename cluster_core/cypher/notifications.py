@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from cluster_core.common.reports.deployment import Notice
 from cluster_core.graph.model.temporal.types import TEMPORAL_TYPES
+from cluster_core.graph.model.uuids import UuidValue
 
 __all__ = [
     "EXAMPLES_MAX",
@@ -62,7 +63,7 @@ EXAMPLES_MAX: Final = 4
 """So many items of a list stand for the types of all."""
 _IS_TEXT: Final[dict[type, bool]] = {
     str: True,
-    **dict.fromkeys((int, float, bool, *TEMPORAL_TYPES.values()), False),
+    **dict.fromkeys((int, float, bool, UuidValue, *TEMPORAL_TYPES.values()), False),
 }
 
 

@@ -8,6 +8,7 @@ from cluster_core.common.types import Consistency, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound
 from cluster_core.facade.base import invalid_argument
 from cluster_core.facade.cypher import CypherApi
+from cluster_core.graph.model.vectors import VectorValue
 from cluster_core.scan.results import SearchHit, SearchResult
 
 __all__ = ["SearchApi"]
@@ -27,7 +28,7 @@ class SearchApi(CypherApi):
         *,
         text: str | None = None,
         query: str | None = None,
-        vector: Sequence[float] | None = None,
+        vector: Sequence[float] | VectorValue | None = None,
         limit: int = 10,
         consistency: Consistency = "strong",
         as_of: Timestamp | None = None,
@@ -45,7 +46,9 @@ class SearchApi(CypherApi):
         from cluster_core.cypher.errors import ProcedureCallFailed
         from cluster_core.search.text import escape_query
 
-        fields = {"text": text, "query": query, "vector": None if vector is None else list(vector)}
+        if vector is not None and not isinstance(vector, VectorValue):
+            vector = list(vector)
+        fields = {"text": text, "query": query, "vector": vector}
         given = [name for name, value in fields.items() if value is not None]
         if len(given) != 1:
             raise invalid_argument("search", "needs exactly one of text, query and vector")

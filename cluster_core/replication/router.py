@@ -10,6 +10,7 @@ from cluster_core.common.partitions import Partitions
 from cluster_core.common.scheduling.deadlines import now, within
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of, title_of
 from cluster_core.errors import CutOff, NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
+from cluster_core.graph.model.value_gate import ValueGate
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.messaging.database_rpc import DatabaseRpc
@@ -76,6 +77,7 @@ class Router:
         self.holds: Final = scope.holds
         self.cluster_version = cluster_version
         """Returns the newest protocol of all members (``common/versioning/versions.py``)."""
+        self.value_gate: ValueGate = view_of.value_gate if view_of else ValueGate(cluster_version)
         self._hints: dict[GroupId, NodeId] = {} if view_of is None else view_of._hints
         self.claims: dict[GroupId, NodeId] = {} if view_of is None else view_of.claims
         """The server that last claimed to lead each group. Unlike a hint, a claim survives a failed

@@ -16,6 +16,7 @@ from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.columns.primitives.similarity import SIMILARITIES
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.vectors import VectorValue
 from cluster_core.search.conditions import FEW_CANDIDATES, Condition
 from cluster_core.search.filters import Filters, Keys
 from cluster_core.search.structure import NO_COUNTS, Counts, Hits, mask_of
@@ -120,7 +121,7 @@ class VectorStructure:
 
     def entry_of(self, properties: Mapping[str, Value]) -> _Entry | None:
         value = properties.get(self._property)
-        if type(value) is not list or not self._accepts(len(value)):
+        if not isinstance(value, list | VectorValue) or not self._accepts(len(value)):
             return None
         vector = self._similarity.vector_of(value)
         return None if vector is None else _Entry(vector, self._filters.keys_of(properties))
@@ -129,7 +130,7 @@ class VectorStructure:
         self, query: Value, analyzer: str | None = None, where: Sequence[Condition] = ()
     ) -> _Query:
         self._filters.check(where)
-        if type(query) is list and not self._accepts(len(query)):
+        if isinstance(query, list | VectorValue) and not self._accepts(len(query)):
             expected = self._dimensions or f"at most {DIMENSIONS_MAX}"
             detail = f"the query vector has {len(query)} dimensions, but indexed vectors have"
             raise InvalidRequest(f"{detail} {expected}", dimensions=len(query))

@@ -502,6 +502,7 @@ class Subsystems(ABC):
             self.wall,
             self.config,
             self.meta.cluster_version,
+            self.meta.value_gate,
         )
         self.new_databases = NewDatabases(
             meta,

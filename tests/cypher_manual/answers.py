@@ -10,9 +10,12 @@ import re
 from functools import partial
 from typing import Any, Final
 
+from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Node, Path, Relationship
 from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.uuids import UuidValue
+from cluster_core.graph.model.vectors import VectorValue
 from tests.cypher_manual.pages import Example
 
 __all__ = ["difference"]
@@ -20,7 +23,7 @@ __all__ = ["difference"]
 _VARYING: Final = re.compile(
     r"\b(rand|randomUUID|timestamp|id|elementId)\(|\.(realtime|statement|transaction)\("
     r"|\b(local)?(date|time|datetime)\((\s*\{\s*timezone: '[^']*'\s*\}\s*)?\)"
-    r"|\b(EXPLAIN|PROFILE)\b|\bSHOW\b.*\b(FUNCTION|PROCEDURE|SETTING|TRANSACTION)",
+    r"|\buuid\(\)|\b(EXPLAIN|PROFILE)\b|\bSHOW\b.*\b(FUNCTION|PROCEDURE|SETTING|TRANSACTION)",
     re.IGNORECASE,
 )
 """Results that depend on the clock, on chance, or on the product."""
@@ -70,6 +73,10 @@ def _text(value: Any, *, labels: bool = True) -> str:
         return text([*value.nodes, *value.relationships])
     if isinstance(value, Point):
         return f"point({text(value.to_map())})"
+    if isinstance(value, VectorValue):
+        return text_of(value)
+    if isinstance(value, UuidValue):
+        return value.text()
     if isinstance(value, dict):
         return "{" + ", ".join(f"{key}: {text(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):

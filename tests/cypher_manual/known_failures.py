@@ -48,6 +48,8 @@ KNOWN_FAILURES: Final = {
         ("collect", "AS names", "not ['name']"),
         ("reference", "size(s)", "'size()'"),
         ("scalar", "a.likedColors", "a.liked_colors"),
+        ("uuid", "SignificantBits(uuid)", "SignificantBits', '']"),
+        ("vector", "vector_distance(", "not ['distance']"),
     ],
     "Misprinted row": [
         ("limit", "SET n.locked", "age:60"),

@@ -89,6 +89,13 @@ GRAPH: Final[tuple[Statements, ...]] = (
             "CALL db.awaitIndexes()",
             "CALL kotoba.expiry.set('due', duration('P30D'))",
         ),
+        "0.10.0": (
+            "CREATE CONSTRAINT scan FOR (s:Scan) REQUIRE s.id IS UNIQUE",
+            "CREATE CONSTRAINT scan_id FOR (s:Scan) REQUIRE s.id IS :: UUID",
+            "CREATE CONSTRAINT scan_shape FOR (s:Scan) REQUIRE s.shape IS :: VECTOR<FLOAT32>(2)",
+            "CREATE (s:Scan {id: uuid(1, -2), shape: vector([-0.5, 0.1], 2, FLOAT32)})"
+            "-[:COPIES {from: [uuid(3, 4)], levels: vector([-128, 127], 2, INT8)}]->(s)",
+        ),
     },
     {
         "format-4": (

@@ -31,7 +31,9 @@ from cluster_core.graph.model.cid import parse_cid
 from cluster_core.graph.model.events import Change, Resolved
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link, Value
+from cluster_core.graph.model.vectors import COORDINATE_FORMATS, VectorValue
 from cluster_core.graph.requests.operations import (
     BatchOperation,
     CreateEdge,
@@ -58,6 +60,7 @@ CONFIG: Final = ClusterConfig(
 """With these limits, a statement that deletes a node with three edges commits in segments."""
 ADMIN_KEY: Final = sha256(b"an API key").digest()
 SEAT: Final = NodeKey("Seat", {"row": "B", "number": 7})
+BADGE: Final = UuidValue.parse("123e4567-e89b-12d3-a456-426614174000")
 TIMES: Final = {
     "date": "1815-12-10",
     "localtime": "12:31:14.645876123",
@@ -140,6 +143,8 @@ async def write_all(node: KotobaCluster) -> None:
         "times": [from_text(name, text) for name, text in TIMES.items()],
         "home": Point(4326, -0.1, 51.5),
         "places": [Point(4979, 1, 2, 3), Point(7203, 1, 2), Point(9157, 1, 2, 3)],
+        "ids": [BADGE],
+        **{name.lower(): VectorValue.of(name, [-1, 0, 2]) for name in COORDINATE_FORMATS},
     }
     links: dict[str, Value] = {"block": Link(b"\x01\x71\x12\x20" + ada)}
     await node.execute_operation(UpdateNode(ada, values | links, ("Countess", "Person")))
@@ -149,7 +154,7 @@ async def write_all(node: KotobaCluster) -> None:
         edge = await node.execute_operation(CreateEdge("knows", ada, target))
     await node.execute_operation(DeleteEdge(edge.digest, ada))
     await node.execute_operation(DeleteNode(gone, detach=True))
-    for name in (nan, inf, -inf):  # indexed
+    for name in (nan, inf, -inf, BADGE, VectorValue.of("FLOAT32", [-0.5, 1.5])):  # indexed
         await node.execute_operation(CreateNode(("Person",), {"name": name}))
     await ask_again(node)
     while any(index.state != "ready" for index in await node.indexes()):  # noqa: ASYNC110

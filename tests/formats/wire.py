@@ -26,7 +26,9 @@ from cluster_core.graph.model.blocks import (
 from cluster_core.graph.model.ordering import order_key
 from cluster_core.graph.model.records import EDGE, VERTEX, first_record, next_record
 from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Value, encode_message
+from cluster_core.graph.model.vectors import COORDINATE_FORMATS, VectorValue
 from cluster_core.raft.messages import CONFIGURATION, Append, Entry, Heartbeat, SnapshotOffer, Vote
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.locking.intents import Intent, encode_intent
@@ -61,6 +63,10 @@ BOB: Final = bytes(range(32))
 LINK: Final = first_edge_block("knows", ADA, BOB, {"since": 1.5}, NONCE)
 KNOWS: Final = digest_of(LINK)
 POINTS: Final[Value] = [Point(4326, -0.1, 51.5), Point(9157, 1, 2, 3)]
+VECTORS_AND_UUID: Final[dict[str, Value]] = {
+    **{name: VectorValue.of(name, [-2, 1]) for name in COORDINATE_FORMATS},
+    "UUID": UuidValue(NONCE),
+}
 T: Final = 117964800000000001
 
 INTENT: Final = Intent(
@@ -104,6 +110,8 @@ def _rest() -> Iterator[tuple[str, bytes]]:
         yield f"later {name}", next_record(kind, digest, digest_of(block), T, block)
     yield "block with points", first_node_block([], {"at": POINTS}, NONCE)
     yield "order key of points", order_key(POINTS)
+    yield "block with vectors and a UUID", first_node_block([], VECTORS_AND_UUID, NONCE)
+    yield "order keys of vectors and a UUID", b"".join(map(order_key, VECTORS_AND_UUID.values()))
     yield "block with non-finite floats", first_node_block([], {"x": [nan, inf, -inf]}, NONCE)
     yield "order key of non-finite floats", order_key([nan, inf, -inf])
     yield "change", encode_change(Change("update_node", ADA, BOB, ("Person",), ("Guest",)))
@@ -139,6 +147,7 @@ def _travel() -> Iterator[tuple[str, bytes]]:
     request = encode(rpc.Request("txn.prepare", prepare))
     yield "frame of a request", encode(rpc.Frame(rpc.REQUEST, 9, T, msgspec.Raw(request)))
     yield "points", encode_message(POINTS)
+    yield "vectors and a UUID", encode_message(VECTORS_AND_UUID)
     rumor = Rumor("node3", 2, "suspected", ("node1", "node2"))
     yield "gossip", encode(Message((rumor,), ("node3",), {"node4": 1_500}))
     yield "snapshot", encode(Begin(Header("cluster", "node1", T, b"transfer", OFFER), b"of whom"))

@@ -107,3 +107,39 @@ def test_the_previous_release_restores_and_follows_this_one(previous_release, ko
                 lambda: kotoba(standby, "standby", "status").startswith("following"), PATIENCE_S
             )
             assert checksum_of(kotoba, standby, target / "standby") == expected
+
+
+def test_a_member_or_standby_of_the_previous_release_holds_vectors_back(
+    previous_release, kotoba, target
+):
+    primary = cluster_of(2, target, "primary")
+    standby = cluster_of(1, target, "standby", primary_addresses=primary.urls[0])
+    current = {cluster: start_from(previous_release, cluster)[1] for cluster in (primary, standby)}
+
+    def upgrade(cluster, name):
+        cluster.kill(name)
+        cluster.nodes[name].command = current[cluster][name]
+        cluster.start(name)
+        cluster.wait_settled(PATIENCE_S)
+
+    def response_to(cluster, statement):
+        url = f"{cluster.urls[0]}/v1/cypher"
+        return httpx.post(url, json={"statement": statement}, timeout=PATIENCE_S, trust_env=False)
+
+    def store():
+        return response_to(primary, "CREATE ({v: vector([1], 1, INT8), id: uuid(0, 1)})")
+
+    with primary, standby:
+        for cluster in (primary, standby):
+            cluster.wait_settled(PATIENCE_S)
+        kotoba(standby, "standby", primary.urls[0])
+        eventually(lambda: kotoba(standby, "standby", "status").startswith("following"), PATIENCE_S)
+        upgrade(primary, "node1")
+        assert "upgrade the servers that" in store().text
+        upgrade(primary, "node2")
+        until_the_version_rises(primary)
+        assert "which a standby has not reached" in store().text
+        upgrade(standby, "node1")
+        eventually(lambda: store().is_success, PATIENCE_S, "the open gate")
+        read = "MATCH (n) RETURN size(n.v), uuid.leastSignificantBits(n.id)"
+        eventually(lambda: response_to(standby, read).json().get("rows") == [[1, 1]], PATIENCE_S)

@@ -43,7 +43,9 @@ _EVENTS: Final = """UNWIND $rows AS row
     WITH row, datetime(row.iso) AS at
     CREATE (e:Event) SET e = row, e.at = at, e.day = date(at), e.local = localdatetime(at),
         e.due = at + duration({seconds: row.seconds}), e.span = duration({seconds: row.seconds}),
-        e.place = point({x: row.x, y: row.y}), e.goal = point({x: row.y, y: row.x})"""
+        e.place = point({x: row.x, y: row.y}), e.goal = point({x: row.y, y: row.x}),
+        e.uuid = uuid(row.id, row.seconds), e.here = vector([row.x, row.y], 2, FLOAT32),
+        e.there = vector([row.y, row.x], 2, FLOAT32)"""
 _RELATIONSHIPS: Final = """UNWIND $rows AS row
     MATCH (a:Item {{id: row[0]}}) MATCH (b:Item {{id: row[1]}})
     CREATE (a)-[r:{}]->(b) SET r = row[2]"""

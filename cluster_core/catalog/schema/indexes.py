@@ -265,6 +265,7 @@ class IndexTable:
 
         Raises InvalidRequest for names that no entity can have, and TooLarge at ``indexes_max``.
         """
+        self._meta.value_gate.check_type(property_type)
         change = msgspec.structs.replace(
             checked_declaration(label, names, self._config.limits, unique, kind, search),
             name=name,

@@ -13,6 +13,7 @@ from typing import ClassVar, Final
 import numpy as np
 
 from cluster_core.columns.primitives.arrays import Array
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["COSINE", "EUCLIDEAN", "SIMILARITIES", "Similarity"]
 
@@ -30,6 +31,8 @@ class Similarity(ABC):
 
     def vector_of(self, value: object) -> Array | None:
         """Convert a value to the form that :meth:`scores` takes. Return None if it is invalid."""
+        if type(value) is VectorValue:
+            return self.prepared(np.frombuffer(value.data, value.dtype).astype(np.float64))
         if type(value) is not list or not value or not _NUMBERS.issuperset(map(type, value)):
             return None
         return self.prepared(np.frombuffer(struct.pack(f"{len(value)}d", *value)))
@@ -47,7 +50,7 @@ class _Cosine(Similarity):
     """``(1 + cos) / 2``. Vectors are kept at unit length."""
 
     name = "cosine"
-    requirement = "a list of numbers with a finite, non-zero norm"
+    requirement = "a vector or a list of numbers with a finite, non-zero norm"
 
     def prepared(self, numbers: Array) -> Array | None:
         with np.errstate(all="ignore"):
@@ -71,7 +74,7 @@ class _Euclidean(Similarity):
     """``1 / (1 + distance ** 2)``."""
 
     name = "euclidean"
-    requirement = "a non-empty list of numbers that are finite in single precision"
+    requirement = "a vector or a non-empty list of numbers that are finite in single precision"
 
     def prepared(self, numbers: Array) -> Array | None:
         return numbers.astype(np.float32) if np.abs(numbers).max() <= _FLOAT32_MAX else None

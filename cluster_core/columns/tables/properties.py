@@ -2,8 +2,8 @@
 
 A column is a tagged union, with a type tag and 64 bits for each row. A row is decoded when it is
 first read, so a short statement never pays for a whole column, and one value of another type slows
-down only the batch that it is in. Bytes, long strings, and long or mixed lists are decoded on
-every read instead, because as Python objects they take several times their stored size.
+down only the batch that it is in. Bytes, vectors, long strings, and long or mixed lists are
+decoded on every read instead, because they would take too much of the budget.
 
 Strings are dictionary-encoded until the dictionary has taken its share of the budget. It is then
 *closed*: other strings are ``TEXT``, which is UTF-8 in one block for each chunk of rows, and other
@@ -36,6 +36,7 @@ from cluster_core.columns.primitives import ticks
 from cluster_core.columns.primitives.arrays import EMPTY, Array
 from cluster_core.graph.model.blocks import decode_properties, encode_properties
 from cluster_core.graph.model.values import Value
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "BOOLEAN",
@@ -76,6 +77,7 @@ _TAGS: Final = {
     str: STRING,
     list: LIST,
     bytes: UNCACHED,
+    VectorValue: UNCACHED,
 }
 VALUE_BYTES: Final = 9
 """The tag and the data of a row."""
@@ -115,7 +117,7 @@ def brief(value: Value) -> Value:
     if type(value) is list:
         is_large = len(value) > LIST_ITEMS_MAX or any(brief(it) is not it for it in value)
     else:
-        is_large = type(value) is bytes or (
+        is_large = type(value) in (bytes, VectorValue) or (
             type(value) is str and len(value) > STRING_CHARACTERS_MAX
         )
     return b"" if is_large else value

@@ -1,4 +1,4 @@
-"""Vector columns: one list property as a matrix, for one similarity function and one length.
+"""Vector columns: one property as a matrix, for one similarity function and one length.
 
 The matrix is cut into *slabs* of consecutive rows. As in a property column, a row is decoded when
 it is first read, and a complete slab of the base is saved in the data file. It is a block there.

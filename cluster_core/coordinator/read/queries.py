@@ -33,7 +33,6 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.model.entities import Edge
-from cluster_core.graph.model.value_gate import check_values
 from cluster_core.query.by_key import KeyedQuery, KeyLookup
 from cluster_core.query.execute import NO_KEY_LOOKUPS, GatherFactory, execute
 from cluster_core.replication.mode import Mode
@@ -100,7 +99,7 @@ class Queries:
     ) -> QueryResult:
         """Run a query on a snapshot with the requested :class:`Freshness`."""
         self._pacer.requests += 1
-        check_values(asked, self._router.cluster_version())
+        self._router.value_gate.check(asked)
         query, sought = (
             await self._resolve_keys(asked, deadline)
             if isinstance(asked, KeyedQuery)

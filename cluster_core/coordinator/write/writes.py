@@ -44,7 +44,6 @@ from cluster_core.graph.evaluation.keyed_operations import (
     FindingOperation,
     check_keyed_operation,
 )
-from cluster_core.graph.model.value_gate import check_values
 from cluster_core.graph.requests.fingerprints import (
     fingerprint,
 )
@@ -128,7 +127,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
-        check_values(operation, self._router.cluster_version())
+        self._router.value_gate.check(operation)
         admitted = self._enter(1)
         try:
             item: Item | OperationResult | None
@@ -164,7 +163,7 @@ class Writes:
     ) -> OperationResult:
         """Execute one keyed operation. It is always forwarded, never redirected."""
         check_keyed_operation(asked, self._limits)
-        check_values(asked, self._router.cluster_version())
+        self._router.value_gate.check(asked)
         if idempotency_key is not None:
             try:
                 done = await self.transaction(
@@ -198,7 +197,7 @@ class Writes:
         An operation that uses a ref waits for the operation that defines it.
         """
         check_batch(operations, self._limits)
-        check_values(operations, self._router.cluster_version())
+        self._router.value_gate.check(operations)
         cost = min(len(operations), BATCH_COST_MAX)
         is_paced, began = len(operations) > FEW_EDGES, now()
         admitted = self._enter(cost, is_paced=is_paced)
@@ -226,7 +225,7 @@ class Writes:
 
         Raises the error of the first failed operation, with its ``index``.
         """
-        check_values(operations, self._router.cluster_version())
+        self._router.value_gate.check(operations)
         admitted, began = self._enter(len(operations)), now()
         try:
             result = await self._transactions.execute(

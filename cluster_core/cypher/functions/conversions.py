@@ -17,6 +17,7 @@ from cluster_core.cypher.semantics.type_specs import type_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["TABLE"]
 
@@ -68,7 +69,9 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
         except CypherError:
             return None
 
-    def each(items: list[Datum]) -> list[Datum]:
+    def each(items: list[Datum] | VectorValue) -> list[Datum]:
+        if isinstance(items, VectorValue):
+            items = items.to_list()
         if len(items) > _ITEMS_MAX:
             message = (
                 f"{name}List() takes at most {_ITEMS_MAX} items: "
@@ -83,7 +86,8 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
 
     yield strict
     yield Function(f"{name}OrNull", (Kind.ANY,), gives, body=or_null)
-    yield Function(f"{name}List", (Kind.LIST,), Kind.LIST, body=each, by_item=True)
+    lists = Kind.LIST | Kind.VECTOR if gives in Kind.NUMBER else Kind.LIST
+    yield Function(f"{name}List", (lists,), Kind.LIST, body=each, by_item=True)
 
 
 _PLAIN: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN
@@ -92,7 +96,12 @@ TABLE: Final = (
     *_three("toBoolean", Kind.STRING | Kind.BOOLEAN | Kind.INTEGER, Kind.BOOLEAN, _to_boolean),
     *_three("toInteger", _PLAIN, Kind.INTEGER, _to_integer),
     *_three("toFloat", Kind.STRING | Kind.NUMBER, Kind.FLOAT, _to_float),
-    *_three("toString", _PLAIN | Kind.TEMPORAL | Kind.POINT | Kind.LINK, Kind.STRING, text_of),
+    *_three(
+        "toString",
+        _PLAIN | Kind.TEMPORAL | Kind.POINT | Kind.LINK | Kind.VECTOR | Kind.UUID,
+        Kind.STRING,
+        text_of,
+    ),
     Function(
         "valueType",
         (Kind.ANY,),

@@ -11,12 +11,12 @@ from typing import Final, Protocol
 from cluster_core.common.ports import Random
 from cluster_core.common.reports.activity import DATABASE
 from cluster_core.common.types import Digest
-from cluster_core.common.versioning.versions import V0_10_VECTORS_AND_UUIDS
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.regex.matcher import Matcher
 from cluster_core.cypher.semantics.coercion import coerced
 from cluster_core.cypher.semantics.comparison import Members
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
+from cluster_core.graph.model.value_gate import OPEN_GATE, ValueGate
 
 __all__ = [
     "TEMPORAL_WORK",
@@ -51,7 +51,7 @@ class FunctionContext:
     database: str = DATABASE
     key_reads: set[Callable[[str], bool]] = field(default_factory=set)
     """Each tests for a read of a property by a caller, or by an inner statement that has run."""
-    cluster_version: int = V0_10_VECTORS_AND_UUIDS
+    value_gate: ValueGate = OPEN_GATE
     """Only the coordinator of a statement sets it, and so guards the servers that it asks."""
 
 

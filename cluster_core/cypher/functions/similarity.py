@@ -6,16 +6,18 @@ from cluster_core.columns.primitives.similarity import SIMILARITIES, Similarity
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function, Meter
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["BY_FUNCTION", "TABLE"]
 
 BY_FUNCTION: Final = {f"vector.similarity.{name}": it for name, it in SIMILARITIES.items()}
 
 _CALL_WORK: Final = 20
+_Numbers = list[Datum] | VectorValue
 
 
 def _function(name: str, similarity: Similarity) -> Function:
-    def score(meter: Meter, one: list[Datum], other: list[Datum]) -> float:
+    def score(meter: Meter, one: _Numbers, other: _Numbers) -> float:
         meter.charge(_CALL_WORK)
         first, second = similarity.vector_of(one), similarity.vector_of(other)
         if first is None or second is None:
@@ -28,7 +30,7 @@ def _function(name: str, similarity: Similarity) -> Function:
 
     return Function(
         name,
-        (Kind.LIST, Kind.LIST),
+        (Kind.LIST | Kind.VECTOR,) * 2,
         Kind.FLOAT,
         body=score,
         is_metered=True,

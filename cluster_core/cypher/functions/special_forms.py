@@ -56,6 +56,31 @@ SPECIAL_FORMS: Final = (
         normalForm=_ANY,
     ),
     _form(
+        "vector",
+        "vectorValue :: STRING | LIST<INTEGER | FLOAT>, dimension :: INTEGER, "
+        "coordinateType :: [INTEGER64, INTEGER32, INTEGER16, INTEGER8, FLOAT64, FLOAT32]",
+        Kind.VECTOR,
+        vectorValue=_STRING | _LIST,
+        dimension=Kind.INTEGER,
+        coordinateType=_ANY,
+    ),
+    _form(
+        "vector_distance",
+        "vector1 :: VECTOR, vector2 :: VECTOR, "
+        "vectorDistanceMetric :: [EUCLIDEAN, EUCLIDEAN_SQUARED, MANHATTAN, COSINE, DOT, HAMMING]",
+        Kind.FLOAT,
+        vector1=Kind.VECTOR,
+        vector2=Kind.VECTOR,
+        vectorDistanceMetric=_ANY,
+    ),
+    _form(
+        "vector_norm",
+        "vector :: VECTOR, vectorDistanceMetric :: [EUCLIDEAN, MANHATTAN]",
+        Kind.FLOAT,
+        vector=Kind.VECTOR,
+        vectorDistanceMetric=_ANY,
+    ),
+    _form(
         "trim",
         "[[LEADING | TRAILING | BOTH] [trimCharacterString :: STRING] FROM] input :: STRING",
         _STRING,

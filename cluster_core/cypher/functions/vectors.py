@@ -6,7 +6,7 @@ metric as a string.
 
 import re
 from collections.abc import Callable
-from math import isfinite
+from math import isfinite, sqrt
 from typing import Any, Final
 
 import numpy as np
@@ -80,7 +80,7 @@ def _squared_length(coordinates: Array) -> Any:
 
 
 def _cosine_distance(one: Array, other: Array) -> Any:
-    lengths = np.sqrt(_squared_length(one)) * np.sqrt(_squared_length(other))
+    lengths = np.float32(sqrt(float(_squared_length(one)) * float(_squared_length(other))))
     return 1 - np.vecdot(one, other) / lengths
 
 

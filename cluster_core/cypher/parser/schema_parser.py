@@ -8,7 +8,9 @@ from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.expressions import Constant, Expression, Parameter
 from cluster_core.cypher.parser.lexer import PARAMETER
 from cluster_core.cypher.parser.types import type_spec
+from cluster_core.graph.indexes.constraints import PROPERTY_TYPE_CHARACTERS_MAX
 from cluster_core.graph.indexes.kinds import KINDS
+from cluster_core.graph.model.vectors import vector_type_name
 
 __all__ = ["schema_command", "shown", "shown_schema"]
 
@@ -28,7 +30,7 @@ _CONSTRAINT_FILTERS: Final = {
 }
 _SCALAR_TYPES: Final = (
     *("BOOLEAN", "STRING", "INTEGER", "FLOAT", "DATE", "LOCAL TIME", "ZONED TIME"),
-    *("LOCAL DATETIME", "ZONED DATETIME", "DURATION", "POINT"),
+    *("LOCAL DATETIME", "ZONED DATETIME", "DURATION", "POINT", "UUID"),
 )
 _PROPERTY_TYPES: Final = {*_SCALAR_TYPES, *(f"LIST<{it} NOT NULL>" for it in _SCALAR_TYPES)}
 _SHOWN: Final = {
@@ -188,11 +190,17 @@ def _finish(parser: ExpressionParser, command: CreateIndex) -> CreateIndex:
 
 def _property_type(parser: ExpressionParser) -> str:
     start = parser.token.start
-    name = str(type_spec(parser))
-    if not _PROPERTY_TYPES.issuperset(name.split(" | ")):
+    spec = type_spec(parser)
+    name = str(spec)
+    if len(name) > PROPERTY_TYPE_CHARACTERS_MAX:
+        message = f"a property type may have at most {PROPERTY_TYPE_CHARACTERS_MAX} characters"
+        raise syntax_error("InvalidArgumentType", message, start)
+    vectors = {vector_type_name(*it) for it in spec.vectors if None not in it}
+    if not _PROPERTY_TYPES.union(vectors).issuperset(name.split(" | ")):
         message = (
             f"Invalid property type `{name}`. A constraint takes {', '.join(_SCALAR_TYPES)}, "
-            "a list such as LIST<STRING NOT NULL>, or a union of these"
+            "a list such as LIST<STRING NOT NULL>, a vector with its coordinate type and dimension "
+            "such as VECTOR<FLOAT32>(384), or a union of these"
         )
         raise syntax_error("InvalidArgumentType", message, start)
     return name

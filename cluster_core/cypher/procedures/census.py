@@ -52,7 +52,7 @@ _Consumer = Callable[[Sequence[Mapping[str, Datum]]], Awaitable[None]]
 PAGE: Final = 200
 _ROWS_PER_WORK: Final = 40
 _PATTERNS: Final[dict[Of, str]] = {"nodes": "(e)", "edges": "()-[e]->()"}
-_RENAMED: Final = {"Integer": "Long", "Float": "Double", "Bytes": "ByteArray"}
+_RENAMED: Final = {"Integer": "Long", "Float": "Double", "Bytes": "ByteArray", "Uuid": "UUID"}
 _STORED_TYPES: Final = {
     cls: _RENAMED.get(name, name)
     for cls, kind in KINDS.items()

@@ -20,6 +20,7 @@ from cluster_core.cypher.procedures.signatures import (
 from cluster_core.cypher.schema.index_creation import checked_name, create_index
 from cluster_core.cypher.store import IndexQuery, Of, Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
+from cluster_core.graph.model.vectors import VectorValue
 from cluster_core.search.text import ANALYZERS
 
 __all__ = ["SEARCH_PROCEDURES", "TABLE"]
@@ -54,8 +55,10 @@ async def _search_vector(
     matches: Matches | None = None,
 ) -> Pages:
     """A null vector has no neighbours, but the index and the predicates must still be valid."""
-    if query is not None and type(query) is not list:
-        raise type_error(f"SEARCH takes a list of numbers after FOR, not {kind_of(query)}")
+    if query is not None and type(query) not in (list, VectorValue):
+        raise type_error(
+            f"SEARCH takes a vector or a list of numbers after FOR, not {kind_of(query)}"
+        )
     count, where = 0 if query is None else _row_count(limit, "LIMIT"), []
     for key, operator, value in predicates:
         where.append(condition := await condition_of(key, operator, value, call.spend))

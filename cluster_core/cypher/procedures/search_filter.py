@@ -11,6 +11,7 @@ from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.semantics.comparison import equal, less_or_equal
 from cluster_core.cypher.values import Datum, Element, Path
 from cluster_core.graph.model.ordering import family_range, order_key
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.search.conditions import Condition
 
 __all__ = ["condition_of"]
@@ -41,6 +42,8 @@ def _compared(operator: str, value: Datum) -> list[tuple[bytes, bytes]]:
     if not (_is_storable(value) and less_or_equal(value, value)):
         return []
     (low, high), key = family_range(value), order_key(value)
+    if type(value) is UuidValue:  # it compares only with itself
+        return [] if operator in ("<", ">") else [(key, _after(key))]
     bound = key if operator in ("<", ">=") else _after(key)
     return [(low, bound) if operator in ("<", "<=") else (bound, high)]
 

@@ -34,6 +34,7 @@ from cluster_core.cypher.statements import Program
 from cluster_core.cypher.store import BLIND, Assignment, Intent, Store
 from cluster_core.cypher.values import Datum, Element, Node, NotLoaded, Path, Relationship
 from cluster_core.errors import TooLarge
+from cluster_core.graph.model.vectors import VectorValue
 
 Row: TypeAlias = list[Datum]
 """One value per slot. The operator that holds a row owns it and may modify it."""
@@ -54,7 +55,7 @@ UNPAUSED_MAX: Final = 400_000
 _UNPAUSED_VALUES: Final = 6
 """The same limit in values of the largest size. The higher of the two applies."""
 _MEASURED_TOGETHER_MIN: Final = 32
-BULKY: Final = frozenset((list, dict, str, bytes, Path))
+BULKY: Final = frozenset((list, dict, str, bytes, Path, VectorValue))
 """The types whose values have no fixed size."""
 _BYTES_PER_WORK: Final = 512
 _BYTES_PER_EXAMINATION: Final = 48

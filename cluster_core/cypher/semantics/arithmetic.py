@@ -9,6 +9,8 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
+import numpy as np
+
 from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
 from cluster_core.cypher.semantics.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.temporal.arithmetic import negated, scaled, shifted
@@ -17,6 +19,7 @@ from cluster_core.graph.model.non_finite import non_finite_name
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Duration, Temporal
 from cluster_core.graph.model.values import INT_MAX, INT_MIN
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "add",
@@ -160,7 +163,7 @@ def _no_result(symbol: str, *operands: Datum) -> Datum:
 
 
 def text_of(value: Datum) -> str:
-    """Format a string, boolean, number, link, temporal value or point as ``toString`` does."""
+    """Format a scalar as ``toString`` does."""
     if type(value) is int or type(value) is str:
         return str(value)
     if type(value) is bool:
@@ -169,12 +172,19 @@ def text_of(value: Datum) -> str:
         return _TIME_OF_DAY.sub(_time_text, str(value), count=1)
     if type(value) is Point:
         return value.text(_float_text)
+    if type(value) is VectorValue:
+        return value.text(_float32_text if value.coordinate_type == "FLOAT32" else text_of)
     return _float_text(value) if type(value) is float else str(value)
 
 
 def _time_text(time: re.Match[str]) -> str:
     """Format a time as Neo4j's ``toString`` does: always seconds, no trailing zeros after them."""
     return time[1] + (time[2] or ":00") + (time[3] or "").rstrip("0")
+
+
+def _float32_text(value: float) -> str:
+    """Format with the fewest digits that identify a float of single precision."""
+    return _float_text(float(str(np.float32(value))))
 
 
 def _float_text(value: float) -> str:

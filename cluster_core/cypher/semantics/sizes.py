@@ -15,6 +15,7 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "DEPTH_MAX",
@@ -49,7 +50,7 @@ _EMBEDDING_ITEMS_MIN: Final = 64
 _CHARACTER_BYTES_MAX: Final = 4
 _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
-_SIZED: Final = _TEXTS | _NESTING
+_SIZED: Final = _TEXTS | _NESTING | {VectorValue}
 _WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
 """The size of a non-ASCII string object without its characters and their terminator."""
 
@@ -102,13 +103,15 @@ def _widening_bytes(values: Iterable[Datum]) -> int:
 
 
 def property_text_bytes(properties: Mapping[str, Datum]) -> int:
-    """Return the bytes in memory of all strings and byte strings among stored properties."""
+    """Return the bytes in memory of the strings, byte strings and vectors among properties."""
     size = 0
     for value in properties.values():
         if type(value) in _TEXTS:
             size += text_bytes(value)
         elif type(value) is list and value:
             size += _list_text_bytes(value)
+        elif type(value) is VectorValue:
+            size += len(value.data)
     return size
 
 
@@ -144,8 +147,10 @@ def weight(value: Datum) -> int:
     Raises TooLarge as soon as the limit is passed, which also bounds the time this takes.
     """
     kind = type(value)
+    if kind not in _SIZED:
+        return ITEM_BYTES
     if kind not in _NESTING:
-        return ITEM_BYTES + text_bytes(value) if kind in _TEXTS else ITEM_BYTES
+        return ITEM_BYTES + (text_bytes(value) if kind in _TEXTS else len(value.data))
     path_bytes = ITEM_BYTES * (1 + len(value)) if kind is Path else 0
     if small := path_bytes or _small_weight(value, _SMALL_DEPTH_MAX):
         require_room(small)
@@ -162,6 +167,9 @@ def weight(value: Datum) -> int:
             require_room(total)  # first, because measuring the widths copies the strings
             total += _widening_bytes(texts)
             require_room(total)
+        if VectorValue in kinds:
+            total += sum(len(vector.data) for vector in _of_types(items, {VectorValue}, kinds))
+            require_room(total)
         if kinds.isdisjoint(_NESTING):
             return total
         level, kinds = _of_types(items, _NESTING, kinds), kinds & _NESTING
@@ -174,7 +182,7 @@ def scalars_weight(values: list[Datum]) -> int | None:
     """Return the total :func:`weight` of scalars with ASCII text; None if there is any other."""
     kinds = set(map(type, values))
     texts: list[str] = list(filter(str.__instancecheck__, values)) if str in kinds else []
-    if bytes in kinds or not kinds.isdisjoint(_NESTING) or not all(map(str.isascii, texts)):
+    if not _SIZED.isdisjoint(kinds - {str}) or not all(map(str.isascii, texts)):
         return None
     return ITEM_BYTES * len(values) + sum(map(len, texts))
 

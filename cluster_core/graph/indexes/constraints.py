@@ -35,6 +35,7 @@ from cluster_core.graph.model.values import Value
 from cluster_core.graph.model.vectors import VectorValue, vector_type_name
 
 __all__ = [
+    "PROPERTY_TYPE_CHARACTERS_MAX",
     "Constraints",
     "check_record",
     "constraints_by_label",
@@ -42,6 +43,9 @@ __all__ = [
     "violation",
     "violations_of",
 ]
+
+PROPERTY_TYPE_CHARACTERS_MAX: Final = 1 << 10
+"""A standby accepts no longer type. Only a union of many vector types reaches it."""
 
 Constraints = Mapping[str, tuple[IndexDefinition, ...]]
 """The property constraints on each label or relationship type."""

@@ -28,8 +28,10 @@ from cluster_core.common.hlc import COUNTER_BITS, HybridClock, format_timestamp,
 from cluster_core.common.reports.status import STANDBY_PIN_PREFIX, PinStatus
 from cluster_core.common.scheduling.deadlines import in_ms
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
+from cluster_core.common.versioning.versions import V0_10_VECTORS_AND_UUIDS
 from cluster_core.errors import (
     HistoryCollected,
+    InvalidRequest,
     KotobaError,
     NotFound,
     OutcomeUnknown,
@@ -83,6 +85,8 @@ class Pin(msgspec.Struct, array_like=True, frozen=True):
     timestamp: Timestamp
     ends: Timestamp
     """The end of the lease."""
+    cluster_version: int = 0
+    """For a standby's pin, the newest version whose values the primary may store."""
 
 
 class PinTable(msgspec.Struct, array_like=True, frozen=True):
@@ -96,11 +100,21 @@ class PinTable(msgspec.Struct, array_like=True, frozen=True):
         floor = min((one.timestamp for one in self.pins.values()), default=None)
         return Pinned(self.version, floor)
 
+    @property
+    def outdated_standby(self) -> str | None:
+        """The name of the pin of a standby that may not know vectors and UUIDs."""
+        for name, one in self.pins.items():
+            is_outdated = one.cluster_version < V0_10_VECTORS_AND_UUIDS
+            if is_outdated and name.startswith(STANDBY_PIN_PREFIX):
+                return name
+        return None
+
 
 class _PinRequest(msgspec.Struct, array_like=True, frozen=True):
     name: Annotated[str, Meta(pattern=PIN_NAME_PATTERN)]
     timestamp: Timestamp | None
     lease_ms: Annotated[int, Meta(ge=1, le=LEASE_S_MAX * 1000)]
+    cluster_version: int = 0
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -136,6 +150,9 @@ class Pins:
         """Each is true for the name of a pin whose owner needs it no more, which then ends."""
         self._lowest = Pinned()
         """The applied lowest pin, as of the last :meth:`look`."""
+        self._are_standbys_current = False
+        """As of the last :meth:`look`. It saves each request a read of the table."""
+        router.value_gate.outdated_standby = self._outdated_standby
         self._outdated = Selection(router.host.watch(), self._needs_look)
         meta.serve(_PUT, self._serve_put)
         meta.serve(_REMOVE, self._serve_remove)
@@ -145,7 +162,12 @@ class Pins:
     # Administrative requests.
 
     async def put(
-        self, name: str, timestamp: Timestamp | None, lease_s: int | None, deadline: float
+        self,
+        name: str,
+        timestamp: Timestamp | None,
+        lease_s: int | None,
+        deadline: float,
+        cluster_version: int = 0,
     ) -> PinStatus:
         """Create a pin at ``timestamp`` (default: now), or advance and renew an existing one.
 
@@ -157,7 +179,7 @@ class Pins:
         if lease_s is not None and not 1 <= lease_s <= LEASE_S_MAX:
             raise invalid([{"where": "lease_s", "why": f"must be 1 to {LEASE_S_MAX}"}])
         lease_ms = self._config.backup.lease_ms if lease_s is None else lease_s * 1000
-        wish = _PinRequest(name, timestamp, lease_ms)
+        wish = _PinRequest(name, timestamp, lease_ms, cluster_version)
         table = await self._meta.ask(_PUT, wish, deadline)
         try:
             kept_since = self._collected_before(await self.hold(table, deadline))
@@ -178,12 +200,25 @@ class Pins:
                 bounds.append(kept_since)
         return max(bounds)
 
-    async def keep(self, name: str, timestamp: Timestamp | None, deadline: float) -> None:
+    async def keep(
+        self, name: str, timestamp: Timestamp | None, deadline: float, cluster_version: int = 0
+    ) -> None:
         """Like :meth:`put`, but an existing pin moves only if ``timestamp`` is later."""
         current = self._applied().pins.get(name)
-        await self.put(
-            name, max(current.timestamp, timestamp or 0) if current else timestamp, None, deadline
-        )
+        timestamp = max(current.timestamp, timestamp or 0) if current else timestamp
+        await self.put(name, timestamp, None, deadline, cluster_version)
+
+    async def note_version(self, name: str, cluster_version: int, deadline: float) -> None:
+        """Raise the version in a standby's pin, if there is one."""
+        current = self._applied().pins.get(name)
+        if current is not None and current.cluster_version < cluster_version:
+            lease_ms = self._config.backup.lease_ms
+            request = _PinRequest(name, current.timestamp, lease_ms, cluster_version)
+            with suppress(InvalidRequest):  # the pin has just moved; the next request tries again
+                await self._meta.ask(_PUT, request, deadline)
+
+    def _outdated_standby(self) -> str | None:
+        return None if self._are_standbys_current else self._applied().outdated_standby
 
     async def advance(
         self, name: str, timestamp: Timestamp, deadline: float, *, always_renews: bool
@@ -372,7 +407,8 @@ class Pins:
         """Update the groups led here. Raises the errors of a draft."""
         if self._meta.replica is None:
             return
-        lowest = self._applied().pinned
+        table = self._applied()
+        lowest, self._are_standbys_current = table.pinned, table.outdated_standby is None
         if lowest != self._lowest:
             self._lowest = lowest
             self._outdated.reconsider()
@@ -415,4 +451,5 @@ def _granted(wish: _PinRequest, table: PinTable, now: Timestamp) -> Pin:
         raise invalid([{"where": "timestamp", "why": why}])
     if before is None and _count_like(wish.name, table) >= PINS_MAX:
         raise TooLarge(f"there may be at most {PINS_MAX} pins; remove some", limit=PINS_MAX)
-    return Pin(timestamp, now + (wish.lease_ms << COUNTER_BITS))
+    version = max(wish.cluster_version, before.cluster_version if before else 0)
+    return Pin(timestamp, now + (wish.lease_ms << COUNTER_BITS), version)

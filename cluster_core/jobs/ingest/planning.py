@@ -35,6 +35,7 @@ from cluster_core.graph.indexes.definitions import (
     name_of,
     target_of,
 )
+from cluster_core.graph.model.value_gate import ValueGate
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.repository import BackupRepository
@@ -97,7 +98,9 @@ class RestorePlanner:
         wall: VerifiedWallClock,
         config: ClusterConfig,
         cluster_version: Callable[[], int],
+        value_gate: ValueGate,
     ) -> None:
+        self._value_gate = value_gate
         self._cluster_version = cluster_version
         self._cluster_id = cluster_id
         self._targets = targets
@@ -381,6 +384,8 @@ class RestorePlanner:
         return self._credentials.principals(may_be_old=True).is_open
 
     def _bounded(self, job: IngestJob) -> IngestJob:
+        for index in job.indexes:
+            self._value_gate.check_type(index.property_type)
         for_indexes = INDEX_BYTES_MAX * min(len(job.indexes), self._config.limits.indexes_max)
         if len(encode_job(job)) > JOB_BYTES_MAX + for_indexes:
             raise BackupDamaged(

@@ -94,7 +94,7 @@ class Restores:
         self._new = new_databases
         self.partitions = IngestPartitions(router, clock)
         self.pages = SegmentLoader(
-            self.partitions, router.rpc, targets, config, memory, router.cluster_version
+            self.partitions, router.rpc, targets, config, memory, router.value_gate
         )
         self.driver = IngestDriver(
             meta,

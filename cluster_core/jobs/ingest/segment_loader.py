@@ -5,7 +5,7 @@ any segment, in any order. Entries that depend on the latest version (labels, pr
 unique keys) are built after all segments have arrived (``verifier.py``).
 """
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from hashlib import sha256
 from itertools import chain
 from typing import Final
@@ -23,7 +23,7 @@ from cluster_core.common.types import Digest, GroupId, NodeId, Timestamp, group_
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.indexes.derived import Pair, edge_pairs, version_pairs
 from cluster_core.graph.model.blocks import NONCE_BYTES
-from cluster_core.graph.model.value_gate import check_blocks
+from cluster_core.graph.model.value_gate import ValueGate
 from cluster_core.graph.requests.validation import check_size
 from cluster_core.jobs.archive.column_pages import ColumnPage, decode_columns, is_column_page
 from cluster_core.jobs.archive.manifests import Manifest, Span
@@ -143,9 +143,9 @@ class SegmentLoader:
         targets: Targets,
         config: ClusterConfig,
         memory: MemoryBudget,
-        cluster_version: Callable[[], int],
+        value_gate: ValueGate,
     ) -> None:
-        self._cluster_version = cluster_version
+        self._value_gate = value_gate
         self.partition_count: Final = ingest.partitions.count
         self._ingest = ingest
         self._rpc = rpc
@@ -251,7 +251,7 @@ class SegmentLoader:
         names = [sha256(block).digest() for block in blocks]
         firsts = FirstVersionBatch(names, blocks, [page.written] * len(blocks))
         others = await self._pairs_of(firsts, [], are_ours=False)
-        check_blocks(map(page.block, range(len(page.labels))), self._cluster_version())
+        self._value_gate.check_blocks(map(page.block, range(len(page.labels))))
         return packing.pairs + others
 
     async def _pairs_of(
@@ -269,5 +269,5 @@ class SegmentLoader:
             pairs += pairs_of(row, self._ingest.partitions, self._limits)
             if not are_ours:
                 require_dag_cbor(row)
-        check_blocks(chain(firsts.blocks, (row.block for row in others)), self._cluster_version())
+        self._value_gate.check_blocks(chain(firsts.blocks, (row.block for row in others)))
         return [*packing.pairs, PairBatch.of(pairs)]

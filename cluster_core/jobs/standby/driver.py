@@ -227,7 +227,8 @@ class StandbyDriver:
     ) -> None:
         if mirrors is not None:
             applied = self._standby_states.applied().applied
-            await self._pins.keep(pin_of(standby_state.other), applied, within(ASK_TIMEOUT_S))
+            pin, version = pin_of(standby_state.other), self._link.primary_version
+            await self._pins.keep(pin, applied, within(ASK_TIMEOUT_S), version)
             await self._link.ask(
                 standby_state, "hand_over", switch=standby_state.switch, mirrors=mirrors
             )

@@ -20,9 +20,12 @@ from cluster_core.common.release import VERSION
 from cluster_core.common.reports.status import STANDBY_PIN_PREFIX
 from cluster_core.common.scheduling.deadlines import within
 from cluster_core.common.types import NodeId
-from cluster_core.common.versioning.versions import FLOOR
+from cluster_core.common.versioning.versions import FLOOR, V0_10_VECTORS_AND_UUIDS
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
+from cluster_core.graph.model.blocks import may_hold_vector_or_uuid
+from cluster_core.graph.model.value_gate import ValueGate
 from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.segments import decode_page, decompressed
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.credentials import mark_all_borrowed
@@ -97,6 +100,7 @@ class Primary:
         self._require_meant(asked)
         if asked.what not in ("give_way", "end"):
             _require_supported(asked)
+            await self._note_version(asked, asked.cluster_version, deadline)
         if asked.what != "give_way":
             self._restart_fence.hear(pin_of(asked.follower))
         count = 0 if asked.database else self._others.catalog.default.partitions.count
@@ -129,7 +133,33 @@ class Primary:
                 answer = replace(answer, standby_state=standby_state)
                 if asked.what == "fence" and standby_state.state == "following":
                     answer = await self._with_credentials(answer, deadline)
-        return encode(replace(answer, now=self._clock.now()))
+        await self._require_readable(asked, answer, deadline)
+        version = self._meta.cluster_version()
+        return encode(replace(answer, now=self._clock.now(), cluster_version=version))
+
+    async def _note_version(self, asked: StandbyRequest, version: int, deadline: float) -> None:
+        """Record a version in the standby's pin, from which the value gate reads it."""
+        if self._meta.cluster_version() >= V0_10_VECTORS_AND_UUIDS:  # an older leader drops it
+            await self._backups.pins.note_version(pin_of(asked.follower), version, deadline)
+
+    async def _require_readable(
+        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
+    ) -> None:
+        """Withhold the vectors and UUIDs that were stored before an outdated standby came.
+
+        Such a standby cannot go on until it is upgraded, so it stops holding the value gate closed.
+        """
+        if (gate := ValueGate(lambda: asked.cluster_version)).is_open:
+            return
+        try:
+            for index in answer.indexes:
+                gate.check_type(index.property_type)
+            for packed in answer.pages:
+                if may_hold_vector_or_uuid(decompressed(packed)):
+                    gate.check_blocks(row.block for row in decode_page(packed).rows)
+        except InvalidRequest:
+            await self._note_version(asked, V0_10_VECTORS_AND_UUIDS, deadline)
+            raise _outdated(V0_10_VECTORS_AND_UUIDS, ", which VECTOR and UUID need") from None
 
     def _require_meant(self, asked: StandbyRequest) -> None:
         if asked.follower == self._cluster_id:
@@ -182,7 +212,7 @@ class Primary:
             return answer
         pin = pin_of(asked.follower)
         answer = await self._with_credentials(answer, deadline)
-        await self._backups.pins.keep(pin, None, deadline)
+        await self._backups.pins.keep(pin, None, deadline, asked.cluster_version)
         await self._others.catalog.catch_up(deadline)
         removed = self._credentials.removed_labels()
         return replace(answer, has_databases=bool(self._others.list()), removed=removed)
@@ -198,7 +228,7 @@ class Primary:
         if asked.renews:
             pin, needed = pin_of(asked.follower), min(asked.needed or asked.upto, asked.upto)
             if not await self._backups.pins.advance(pin, needed, deadline, always_renews=True):
-                await self._backups.pins.keep(pin, needed, deadline)
+                await self._backups.pins.keep(pin, needed, deadline, asked.cluster_version)
         place = None if page.cursor is None else (partition, page.cursor)
         return replace(answer, upto=asked.upto, pages=[page.packed], place=place)
 
@@ -282,10 +312,14 @@ class Primary:
 def _require_supported(asked: StandbyRequest) -> None:
     """Refuse a standby that would ignore some databases, privileges or aliases."""
     if asked.cluster_version < FLOOR:
-        raise InvalidRequest(
-            f"the standby has not reached cluster version {FLOOR}: stop all its servers, and "
-            f"start {VERSION} on each"
-        )
+        raise _outdated(FLOOR)
+
+
+def _outdated(needed: int, reason: str = "") -> InvalidRequest:
+    return InvalidRequest(
+        f"the standby has not reached cluster version {needed}{reason}: stop all its servers, and "
+        f"start {VERSION} on each"
+    )
 
 
 async def _serve_nothing(peer: NodeId, pin: str) -> None:

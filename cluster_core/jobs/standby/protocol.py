@@ -146,6 +146,8 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     """The count to which places and idempotency records refer; 0 if it is the request's."""
     removed: Annotated[list[_Label], Meta(max_length=2 * REMOVALS_MAX)] = []
     """For ``begin``, the labels of the credentials that the primary remembers having removed."""
+    cluster_version: int = 0
+    """The primary's, which becomes the standby in a switchover."""
 
     @property
     def credentials(self) -> Credentials:
@@ -239,6 +241,8 @@ class PrimaryLink:
         self._answered = ""
         """The address that responded last."""
         self._renew_at = 0.0
+        self.primary_version = 0
+        """The cluster version in the last response."""
 
     def for_database(self, partitions: Partitions, *, renews: bool) -> PrimaryLink:
         """Return the link of another database. Only a long copy needs to renew the pin."""
@@ -291,7 +295,7 @@ class PrimaryLink:
             except KotobaError as error:
                 errors.append(error)
             else:
-                self._answered = address
+                self._answered, self.primary_version = address, answer.cluster_version
                 return answer
         none = Unavailable(
             "servers need --primary-addresses, with the addresses of the other cluster"

@@ -1,5 +1,7 @@
 """Hypothesis strategies for values, properties and operations."""
 
+from string import ascii_uppercase
+
 from hypothesis import strategies as st
 
 from cluster_core.graph.model.spatial import Point
@@ -14,7 +16,9 @@ from cluster_core.graph.model.temporal import (
 )
 from cluster_core.graph.model.temporal.days import DAYS_MAX, DAYS_MIN
 from cluster_core.graph.model.temporal.types import DAY_NS, OFFSET_S_MAX
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, Link, Scalar, Value
+from cluster_core.graph.model.vectors import COORDINATE_FORMATS, FLOAT_TYPES, VectorValue
 from cluster_core.graph.requests.operations import (
     CreateEdge,
     CreateNode,
@@ -57,6 +61,21 @@ points = st.one_of(
     st.builds(Point, st.just(9157), _finite, _finite, _finite),
 )
 
+
+def _vectors_of(coordinate_type: str) -> st.SearchStrategy[VectorValue]:
+    bits = int(coordinate_type.lstrip(ascii_uppercase))
+    if coordinate_type in FLOAT_TYPES:
+        numbers = st.floats(width=bits, allow_nan=False, allow_infinity=False)
+    else:
+        numbers = st.integers(-(1 << bits - 1), (1 << bits - 1) - 1)
+    return st.builds(
+        VectorValue.of, st.just(coordinate_type), st.lists(numbers, min_size=1, max_size=4)
+    )
+
+
+vectors = st.one_of(*map(_vectors_of, COORDINATE_FORMATS))
+uuids = st.binary(min_size=16, max_size=16).map(UuidValue)
+
 texts = st.text(st.characters(codec="utf-8"), max_size=20)
 names = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=10)
 
@@ -71,9 +90,10 @@ scalars: st.SearchStrategy[Scalar] = st.one_of(
     links,
     temporals,
     points,
+    uuids,
 )
 
-values: st.SearchStrategy[Value] = st.one_of(scalars, st.lists(scalars, max_size=5))
+values: st.SearchStrategy[Value] = st.one_of(scalars, vectors, st.lists(scalars, max_size=5))
 
 properties = st.dictionaries(names, values, max_size=6)
 labels = st.lists(names, max_size=4).map(tuple)

@@ -9,7 +9,8 @@ import msgspec
 
 from cluster_core.common.scheduling.deadlines import Milliseconds
 from cluster_core.common.types import Partition
-from cluster_core.replication.messaging.methods import Method
+from cluster_core.graph.model.values import Value, encode_message, message_decoder
+from cluster_core.replication.messaging.methods import Codec, Method
 from cluster_core.scan.host import ReadPoint
 from cluster_core.search.conditions import Condition
 from cluster_core.storage.keys import TIMESTAMP_MAX
@@ -25,7 +26,7 @@ class SearchRequest(msgspec.Struct, array_like=True, frozen=True):
     index: int
     point: ReadPoint
     partitions: list[Partition]
-    query: str | list[float]
+    query: Value
     analyzer: str | None
     hidden: list[bytes]
     """The identities of the entities that the transaction has changed."""
@@ -63,5 +64,10 @@ class SearchAnswer(msgspec.Struct, array_like=True, frozen=True):
 
 
 SEARCH: Final = Method(
-    "search", SearchRequest, SearchAnswer, cancellable=True, probed=True, read_only=True
+    "search",
+    Codec(encode_message, message_decoder(SearchRequest)),
+    SearchAnswer,
+    cancellable=True,
+    probed=True,
+    read_only=True,
 )

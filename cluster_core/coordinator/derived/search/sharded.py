@@ -21,7 +21,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import numpy as np
 
@@ -39,7 +39,6 @@ from cluster_core.coordinator.derived.search.messages import SEARCH, SearchAnswe
 from cluster_core.coordinator.derived.sharding import CATCH_UP_S
 from cluster_core.cypher.store import IndexQuery
 from cluster_core.errors import InvalidRequest, OutcomeUnknown, TooLarge, Unavailable
-from cluster_core.graph.model.values import Value
 from cluster_core.scan.host import ReadPoint
 from cluster_core.search.structure import NO_COUNTS, Counts, Hits, Structure, sum_of
 
@@ -209,7 +208,7 @@ class ShardedSearcher:
         self, wanted: list[Partition], limit: int, totals: Counts, deadline: float
     ) -> SearchRequest:
         partition_of, chosen, among = self._router.partitions.of, set(wanted), self._among
-        query = cast("str | list[float]", self._query.query)  # it has been parsed
+        query = self._query.query
         if isinstance(query, str):  # no message can have a lone surrogate
             query = query.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
         return SearchRequest(
@@ -280,7 +279,7 @@ async def _answer(
     if not (chosen and (most := searcher.begin(request.hidden))):
         return SearchAnswer(chosen)
     searcher.restrict(chosen, searches.router.partitions)
-    query = searcher.structure.parse(cast("Value", request.query), request.analyzer, request.where)
+    query = searcher.structure.parse(request.query, request.analyzer, request.where)
     if not request.limit:
         primary, secondary, expansions = await searcher.counts(query)
         return SearchAnswer(chosen, primary, secondary=secondary, expansions=expansions)

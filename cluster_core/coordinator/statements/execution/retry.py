@@ -147,7 +147,7 @@ async def execute(
         store.digest_of,
         statement.integer_ids,
         context.database,
-        cluster_version=context.router.cluster_version(),
+        value_gate=context.router.value_gate,
     )
     store.use(statement.program.node_usage)
     if isinstance(store.changes, MaskedBuffer):

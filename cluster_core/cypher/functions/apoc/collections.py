@@ -35,7 +35,7 @@ __all__ = ["TABLE", "distinct"]
 _List = list[Datum]
 _SORT_WORK: Final = 2
 """Microseconds to sort, per item and key."""
-_PRINTABLE: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
+_PRINTABLE: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL | Kind.UUID
 
 
 def _keys(items: _List | None) -> Sequence[Hashable]:

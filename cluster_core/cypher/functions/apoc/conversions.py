@@ -20,6 +20,7 @@ from cluster_core.cypher.semantics.sizes import ITEM_BYTES, bounded, require_roo
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Path, Relationship, kind_of
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import Temporal
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["TABLE", "JsonWriter", "kind_name", "to_list", "type_name"]
 
@@ -82,7 +83,7 @@ class JsonWriter:
             return {key: it if type(it) in _AS_IS else self._plain(it) for key, it in value.items()}
         if kind is Path:
             return self._plain(to_list(value))
-        if kind is bytes:
+        if kind is bytes or kind is VectorValue:
             self._size += ITEM_BYTES * len(value)
             require_room(self._size)
             return to_list(value)
@@ -139,6 +140,8 @@ def to_list(value: Datum) -> list[Datum]:
     if type(value) is bytes:
         require_room(ITEM_BYTES * len(value))
         return list(memoryview(value).cast("b"))
+    if type(value) is VectorValue:
+        return value.to_list()
     return value if type(value) is list else [value]
 
 

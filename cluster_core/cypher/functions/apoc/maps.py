@@ -19,7 +19,7 @@ __all__ = ["TABLE"]
 
 _Map = dict[str, Datum]
 _List = list[Datum]
-_KEY_KINDS: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL
+_KEY_KINDS: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN | Kind.TEMPORAL | Kind.UUID
 
 
 def _key(value: Datum) -> str:

@@ -16,7 +16,9 @@ from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.temporal import Temporal
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link, value_from_json
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["FUNCTIONS", "literal", "quoted"]
 
@@ -43,6 +45,10 @@ def literal(value: Datum) -> str:
         return f"kotoba.bytes('{b64encode(value).decode()}')"
     if type(value) is Link:
         return f"kotoba.link('{value}')"
+    if type(value) is UuidValue:
+        return value.text()
+    if type(value) is VectorValue:  # with all digits, because a literal is read as a double first
+        return value.text(text_of)
     if isinstance(value, Temporal):
         return f"{type(value).__name__.lower()}('{value}')"
     return text_of(value)

@@ -16,6 +16,7 @@ from cluster_core.cypher.procedures.arguments import flag_option, option
 from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.values import NESTED, Datum, Element, Kind, Node, Path, Relationship
 from cluster_core.graph.model.spatial import Point
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["CsvFormat", "Format", "JsonFormat", "TableFormat"]
 
@@ -30,7 +31,7 @@ _LAYOUTS: Final = {
 """The text before the nodes, between them and the relationships, and after these."""
 _CSV_TYPES: Final[dict[type, str]] = {int: ":int", float: ":float"}
 """APOC declares only numbers. It calls floats ``int`` too, which no importer could read."""
-_AS_JSON: Final = NESTED | {Point, bytes}
+_AS_JSON: Final = NESTED | {Point, VectorValue, bytes}
 
 
 class Format(ABC):

@@ -96,7 +96,7 @@ class GraphMlFormat(Format):
         return "</graph>\n</graphml>"
 
     def _text(self, value: Datum) -> str:
-        if kind_of(value) & (Kind.LIST | Kind.POINT | Kind.BYTES):
+        if kind_of(value) & (Kind.LIST | Kind.POINT | Kind.VECTOR | Kind.BYTES):
             return self._json(value)
         return str(value) if kind_of(value) & Kind.TEMPORAL else text_of(value)
 

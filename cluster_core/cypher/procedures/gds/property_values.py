@@ -11,6 +11,7 @@ from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.procedures.gds.graph import filled, missing_items
 from cluster_core.cypher.procedures.signatures import Invocation
 from cluster_core.cypher.values import Datum, kind_of
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["PropertyValues"]
 
@@ -27,7 +28,7 @@ class _Values:
 
 
 class PropertyValues:
-    """A property has numbers, or lists of numbers. A list with a missing item is missing."""
+    """A property has numbers, or lists and vectors. A list with a missing item is missing."""
 
     def __init__(self, call: Invocation) -> None:
         self._call = call
@@ -35,6 +36,8 @@ class PropertyValues:
 
     def add(self, name: str, node: int, value: Datum) -> int:
         """Add a value that is not null, and return the work that this took."""
+        if type(value) is VectorValue:
+            value = value.to_list()
         items = value if (is_list := type(value) is list) else [value]
         if not {int, float}.issuperset(types := set(map(type, items))):
             message = f"the node property `{name}` must be a number or a list of numbers"

@@ -357,6 +357,7 @@ class ProcedureCall(Stage):
                             yield outputs.take()
                             yield self._batch(row, page)
                             page = ()
+                    run.function_context.value_gate.check(page)  # a plugin may return any value
                     records = iter(page if gives else ())
                     while not outputs.add(row, records):
                         await run.spend(0)
@@ -482,6 +483,7 @@ class BatchedFunction(BatchEvaluator):
         values: list[Datum] = []
         async with aclosing((self.procedure.batch_body or self._in_turn)(call, calls)) as pages:
             async for page in pages:
+                run.function_context.value_gate.check(page)
                 values += page
                 for value in () if BULKY.isdisjoint(map(type, page)) else page:
                     if type(value) in BULKY and id(value) not in run.parameter_ids:

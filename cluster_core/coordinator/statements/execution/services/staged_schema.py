@@ -86,6 +86,7 @@ class StagedSchema(Schema):
         self, index: Index, deadline: float, activity: Activity, *, may_exist: bool = False
     ) -> Index | None:
         require_short_name(index)
+        self._context.router.value_gate.check_type(index.property_type)
         limits = self._context.limits
         model = replace(
             checked_declaration(

@@ -1,4 +1,4 @@
-"""Kernels of ``vector.similarity.*``, for any lists of one length. They score two matrices."""
+"""Kernels of ``vector.similarity.*``, for lists and vectors alike. They score two matrices."""
 
 from functools import partial
 from itertools import chain
@@ -12,6 +12,7 @@ from cluster_core.cypher.functions.similarity import BY_FUNCTION
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.expressions.kernels.operands import Table, either
 from cluster_core.cypher.runtime.vectors import Lists, Numbers, Objects, Repeated, Scalar, Vector
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["TABLE"]
 
@@ -28,7 +29,10 @@ async def _scores(
     mask = either(one.nulls(), other.nulls())
     rows = np.arange(len(one)) if mask is None else (~mask).nonzero()[0]
     first = one.take(rows[:1]).values() if len(rows) else [None]
-    if type(first[0]) is not list or not 0 < (size := len(first[0])) <= _SLICE_FLOATS:
+    if (
+        not isinstance(first[0], list | VectorValue)
+        or not 0 < (size := len(first[0])) <= _SLICE_FLOATS
+    ):
         return None
     scores, step = np.zeros(len(one)), _SLICE_FLOATS // size
     for begin in range(0, len(rows), step):
@@ -44,7 +48,7 @@ async def _scores(
 
 
 def _matrix(vector: Vector, size: int) -> Array | None:
-    """Return a row of doubles for each value, if all are lists of ``size`` numbers."""
+    """Return a row of doubles for each value, if all are lists or all are vectors of ``size``."""
     if type(vector) is Lists and (vector.sizes != size).any():
         return None
     if type(vector) is Lists and type(items := vector.flattened()[1]) is Numbers:
@@ -52,8 +56,11 @@ def _matrix(vector: Vector, size: int) -> Array | None:
             return None
         return items.data.astype(np.float64).reshape(-1, size)
     lists = vector.values()
-    if set(map(type, lists)) != {list} or set(map(len, lists)) != {size}:
+    kinds = set(map(type, lists))
+    if kinds not in ({list}, {VectorValue}) or set(map(len, lists)) != {size}:
         return None
+    if kinds == {VectorValue}:
+        return np.array([np.frombuffer(it.data, it.dtype) for it in lists], np.float64)
     numbers = list(chain.from_iterable(lists))
     if not {int, float}.issuperset(map(type, numbers)):
         return None
