@@ -1,6 +1,7 @@
 """Tests that vectors and UUIDs wait for every member and standby, and then reach all of them."""
 
 import asyncio
+import sys
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random
@@ -21,6 +22,7 @@ from cluster_core import (
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.ports import Protocols
 from cluster_core.common.versioning.versions import FLOOR
+from cluster_core.cypher.prepared import offloading
 from cluster_core.cypher.procedures import PROCEDURES, Procedure
 from cluster_core.cypher.values import Kind
 from cluster_core.errors import InvalidRequest
@@ -203,7 +205,8 @@ def random_properties(random: Random, number: int) -> dict[str, Any]:
 
 
 @pytest.mark.full
-def test_generated_values_survive_shards_the_feed_exports_a_standby_and_a_restore():
+def test_generated_values_survive_shards_the_feed_exports_a_standby_and_a_restore(monkeypatch):
+    monkeypatch.setattr(offloading, "LONG_CHARACTERS", sys.maxsize)  # no threads in virtual time
     seed = reported_seed()
     random = Random(seed)
     rows = [random_properties(random, number) for number in range(60)]
