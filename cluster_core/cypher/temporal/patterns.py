@@ -37,6 +37,7 @@ __all__ = [
     "Fields",
     "Item",
     "Missing",
+    "Padded",
     "Pattern",
     "format_duration",
     "pattern_of",
@@ -214,7 +215,15 @@ class Field:
 _shared_field: Final = cache(Field)
 
 
-type Item = str | Field | tuple[Item, ...]
+@dataclass(frozen=True, slots=True)
+class Padded:
+    """A field after a run of ``p``: spaces before it fill the width."""
+
+    field: Field
+    width: int
+
+
+type Item = str | Field | Padded | tuple[Item, ...]
 """Literal text, a field, or an optional section."""
 
 
@@ -316,7 +325,7 @@ class _Number(NamedTuple):
     """Two digits stand for a year within a century."""
 
 
-type _Step = str | _Number | Field | list[_Step]
+type _Step = str | _Number | Field | Padded | list[_Step]
 
 
 @dataclass(frozen=True)
@@ -347,6 +356,9 @@ class Pattern:
             if isinstance(item, Field) and item.is_number:
                 steps.append(item if item.letter == "S" else self._number(item, reserved))
                 reserved += item.width
+            elif isinstance(item, Padded):
+                steps += *self._steps_of((item.field,)), item
+                reserved = 0
             else:
                 steps.append(self._steps_of(item) if isinstance(item, tuple) else item)
                 reserved = 0
@@ -386,8 +398,14 @@ def pattern_of(
     letters = _LEGACY_LETTERS if legacy else _NAMED_LETTERS if named else _LETTERS
     letters = "".join(_BUILT_IN_WIDTHS) if built_in else letters
     sections: list[list[Item]] = [[]]
-    for token in tokens_of(text):
+    tokens = iter(tokens_of(text))
+    for token in tokens:
         letter = token[0] if token.isascii() and token.isalpha() else None
+        if letter == "p" and built_in:
+            if (padded := next(tokens, " "))[0] not in letters:
+                raise ValueError("the pattern letter 'p' must precede a field")
+            sections[-1].append(Padded(_built_in_field(padded), len(token)))
+            continue
         if letter is not None and letter not in letters:
             raise ValueError(f"the pattern letter {letter!r} is not supported; use {letters}")
         if token == "]" and len(sections) == 1 and not legacy:
@@ -431,6 +449,10 @@ def _formatted(items: tuple[Item, ...], parts: Parts) -> str:
     for item in items:
         if isinstance(item, str):
             text += item
+        elif isinstance(item, Padded):
+            if len(written := _formatted((item.field,), parts)) > item.width:
+                raise ValueError(f"{written!r} is wider than its {item.width} letter(s) 'p'")
+            text += written.rjust(item.width)
         elif not isinstance(item, Field):
             with suppress(Missing):
                 text += _formatted(item, parts)
@@ -488,6 +510,9 @@ class _Parser:
                 self.fields.numbers[step.letter] = number
             elif isinstance(step, Field):
                 self._field(step)
+            elif isinstance(step, Padded):  # the next step reads its field
+                padded = self._text[self.position : self.position + step.width]
+                self.position += len(padded) - len(padded.lstrip(" "))
             else:
                 self._optional(step)
 

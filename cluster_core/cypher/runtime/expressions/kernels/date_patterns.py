@@ -41,6 +41,7 @@ from cluster_core.cypher.temporal.patterns import (
     Field,
     Item,
     Missing,
+    Padded,
     Pattern,
     pattern_of,
     zone_text,
@@ -114,6 +115,8 @@ def _columns(items: tuple[Item, ...], values: Temporals) -> Iterator[_Column]:
             yield _Column(np.zeros(len(values), np.int64), [item].__getitem__)
         elif isinstance(item, Field):
             yield (_duration_column if values.kind is Duration else _instant_column)(item, values)
+        elif isinstance(item, Padded):
+            raise Declined
         else:
             with suppress(Missing):
                 yield from list(_columns(item, values))
