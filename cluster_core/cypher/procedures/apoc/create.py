@@ -7,6 +7,7 @@ from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.apoc.virtual import virtual_node, virtual_relationship
+from cluster_core.cypher.functions.strings import random_uuid
 from cluster_core.cypher.procedures.arguments import elements_of, present, storable, strings
 from cluster_core.cypher.procedures.signatures import Invocation, Pages, Records, built_in
 from cluster_core.cypher.semantics.coercion import coerced
@@ -52,6 +53,11 @@ async def _virtual_relationship(
     await call.load([present(source, "from"), present(target, "to")])
     values, type_ = await storable(call, properties), present(type_, "relType")
     return [[virtual_relationship(call.functions, source, type_, values, target)]]
+
+
+async def _uuids(call: Invocation, count: Datum) -> Pages:
+    for row in range(present(count, "count")):
+        yield [[row, random_uuid(call.functions)]]
 
 
 async def _label(call: Invocation, nodes: Datum, labels: Datum, *, how: str) -> Pages:
@@ -146,6 +152,13 @@ TABLE: Final = (
         _NODE,
         partial(_nodes, _virtual_node),
         "Returns a node that is not stored for each map.",
+    ),
+    built_in(
+        "apoc.create.uuids",
+        {"count": Kind.INTEGER},
+        {"row": Kind.INTEGER, "uuid": _S},
+        _uuids,
+        "Returns numbered UUIDs, as strings.",
     ),
     built_in(
         "apoc.create.vRelationship",
