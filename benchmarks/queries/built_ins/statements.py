@@ -80,12 +80,12 @@ def _expanded(line: str) -> Iterator[str]:
 
 
 def _functions() -> Iterator[Statement]:
-    aliases = {original: alias for alias, original in ALIASES.items()}
     for statement in _listed("functions", _FUNCTION):
         yield statement
-        if not statement.variant and (alias := aliases.get(statement.built_in.lower())):
-            text = statement.text.replace(f"{statement.built_in}(", f"{alias}(")
-            yield statement._replace(built_in=alias, text=text)
+        for alias, original in ALIASES.items():
+            if not statement.variant and original == statement.built_in.lower():
+                text = statement.text.replace(f"{statement.built_in}(", f"{alias}(")
+                yield statement._replace(built_in=alias, text=text)
 
 
 def _algorithms() -> Iterator[Statement]:

@@ -18,6 +18,8 @@ ALIASES: Final = {
     "path_length": "length",
     "percentile_cont": "percentilecont",
     "percentile_disc": "percentiledisc",
+    "stddev_pop": "stdevp",
+    "stddev_samp": "stdev",
     "stdev_pop": "stdevp",
     "stdev_samp": "stdev",
     "zoned_datetime": "datetime",

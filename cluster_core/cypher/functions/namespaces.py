@@ -3,17 +3,18 @@
 Unlike APOC, they return null for a null argument, and refuse an index that is out of range.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import compress, count, repeat
+from itertools import compress, count, repeat, zip_longest
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions import apoc
 from cluster_core.cypher.functions.apoc.declaration import items_of
 from cluster_core.cypher.functions.apoc.text import joined
-from cluster_core.cypher.functions.signatures import Function
-from cluster_core.cypher.semantics.comparison import equal, sort_key_for
+from cluster_core.cypher.functions.signatures import Function, Meter
+from cluster_core.cypher.semantics.comparison import Members, equal, is_in, sort_key_for
+from cluster_core.cypher.semantics.sizes import INNER_BYTES, ITEM_BYTES, require_room, weight
 from cluster_core.cypher.values import Datum, Kind
 
 __all__ = ["TABLE"]
@@ -59,6 +60,36 @@ def _extreme(pick: Callable[..., Datum]) -> Callable[..., Datum]:
     return lambda items: pick(items, key=sort_key_for(items), default=None)
 
 
+def _memberships(meter: Meter, items: list[Datum], values: list[Datum]) -> Iterator[bool | None]:
+    """Yield ``value IN items`` for each value. Only one with a null inside needs a search."""
+    members = Members(items)
+    for value in values:
+        is_known = equal(value, value)
+        if searched := members.compared_with(value) if is_known else value is not None and items:
+            meter.charge(weight(searched) // ITEM_BYTES)
+        yield members.has(value) if is_known else is_in(value, items)
+
+
+def _quantifier(name: str, *, deciding: bool, result: bool, names: tuple[str, str]) -> Function:
+    """The function gives ``result`` as soon as a membership is ``deciding``."""
+
+    def body(meter: Meter, items: list[Datum], values: list[Datum]) -> bool | None:
+        outcome: bool | None = not result
+        for membership in _memberships(meter, items, values):
+            if membership is deciding:
+                return result
+            if membership is None:
+                outcome = None
+        return outcome
+
+    return _by_item(name, (_L, _L), Kind.BOOLEAN, body=body, is_metered=True, argument_names=names)
+
+
+def _zip(*lists: list[Datum]) -> list[Datum]:
+    require_room((INNER_BYTES + ITEM_BYTES * len(lists)) * max(map(len, lists)))
+    return list(map(list, zip_longest(*lists)))
+
+
 def _join(items: list[Datum], delimiter: str) -> str:
     texts = [text for text in items_of(items, str, type(None)) if text is not None]
     return joined(texts, delimiter)
@@ -94,6 +125,10 @@ TABLE: Final = (
         is_metered=True,
         argument_names=("list",),
     ),
+    _quantifier("coll.hasAllOf", deciding=False, result=False, names=("list", "subset")),
+    _quantifier("coll.hasAnyOf", deciding=True, result=True, names=("list1", "list2")),
+    _quantifier("coll.hasNoneOf", deciding=True, result=False, names=("list1", "list2")),
+    _by_item("coll.zip", (_L, _L), _L, variadic=True, body=_zip, argument_names=("list1", "list2")),
     Function("string.indexOf", (_S, _S), _I, body=str.find, argument_names=("input", "value")),
     _by_item("string.join", (_L, _S), _S, body=_join, argument_names=("input", "delimiter")),
     Function(

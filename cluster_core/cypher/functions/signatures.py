@@ -4,6 +4,7 @@ import inspect
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain, cycle
 from json import dumps
 from types import NoneType
 from typing import Final, Protocol
@@ -162,24 +163,23 @@ class Function(Signature):
 
     def call_for(self, types: Sequence[set[type]]) -> Callable[..., Datum]:
         """Like :attr:`call`, given the types of each argument. It omits needless checks."""
-        return self.body if all(map(set.issubset, types, self._types)) else self.call
+        taken = chain(self._types, cycle(self._types[-1:]))
+        return self.body if all(map(set.issubset, types, taken)) else self.call
 
     @cached_property
     def call(self) -> Callable[..., Datum]:
         """The body with argument checks: ``call(*arguments)`` or ``call(context, *arguments)``."""
         body, takes_null, first = self.body, self.takes_null, self.needs_context + self.is_metered
-        if self.variadic:
-            assert takes_null
-            assert self.takes == (Kind.ANY,)
+        if self.variadic and takes_null and self.takes == (Kind.ANY,):
             return body
-        types = self._types
+        types, last = self._types, len(self.takes) - 1
 
         def checked(*arguments: Datum) -> Datum:
             for index, value in enumerate(arguments[first:]):
-                if type(value) not in types[index]:
+                if type(value) not in types[index if index < last else last]:  # noqa: FURB136 (min is slower)
                     if value is None:
                         return None
-                    wanted = self.takes[index]
+                    wanted = self.kind_at(index)
                     number = coerced(value, wanted) if wanted in Kind.NUMBER else value
                     if number is value:
                         raise self.refusal(index, value)

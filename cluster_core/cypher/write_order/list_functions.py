@@ -40,7 +40,7 @@ FLATTENING: Final = frozenset(("apoc.coll.flatten", "coll.flatten"))
 
 REGROUPING: Final = frozenset(
     (
-        *("apoc.coll.frequencies", "apoc.coll.partition", "apoc.coll.zip"),
+        *("apoc.coll.frequencies", "apoc.coll.partition", "apoc.coll.zip", "coll.zip"),
         *("apoc.map.mget", "apoc.map.values"),
     )
 )
@@ -66,7 +66,11 @@ def as_access(value: Expression) -> Expression:
             return as_access(tree.Property(subject, key))
         case Call("apoc.map.mget" | "apoc.map.values", [subject, tree.ListOf(keys)]):
             return tree.ListOf([tree.Subscript(subject, key) for key in keys])
-        case tree.Property(Call("apoc.map.merge", [subject, tree.MapOf(keys) as entries]), key):
+        case tree.Property(
+            Call("apoc.map.merge", [subject, tree.MapOf(keys) as entries])
+            | tree.Binary("+", subject, tree.MapOf(keys) as entries),
+            key,
+        ):
             return tree.Property(entries if key in keys else subject, key)
     return value
 

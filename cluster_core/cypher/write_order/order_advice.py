@@ -191,7 +191,9 @@ class _TiedRows:
                 return slot in self.varying
             case tree.Subscript(items, index) if not isinstance(index, Constant):
                 return items in self.unsorted
-            case tree.Call("apoc.coll.pairs" | "apoc.coll.pairsmin" | "apoc.coll.zip", [items, *_]):
+            case tree.Call(
+                "apoc.coll.pairs" | "apoc.coll.pairsmin" | "apoc.coll.zip" | "coll.zip", [items, *_]
+            ):
                 return items in self.unsorted
         return False
 

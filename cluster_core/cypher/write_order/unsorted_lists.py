@@ -142,10 +142,10 @@ class UnsortedLists:
             case "apoc.coll.partition", [source, _]:
                 paths = self._of(source)
                 return _of_list(paths, is_ordered=() not in paths)
-            case "apoc.coll.zip", [first, second]:
+            case "apoc.coll.zip" | "coll.zip", lists:
                 # A list that is zipped with its own tail gives pairs of neighbours.
-                are_aligned = self._is_collected(first) and self._is_collected(second)
-                unsorted = (first in self) + (second in self)
+                are_aligned = all(map(self._is_collected, lists))
+                unsorted = sum(items in self for items in lists)
                 return ITSELF if unsorted == 1 or (unsorted and are_aligned) else NO_LISTS
             case "apoc.map.groupbymulti", [source, _]:
                 return of_container(ITEM, self._of(source))
