@@ -1,6 +1,7 @@
 """Masking: removes the secrets, or all literals, from a statement for every log and listing.
 
 In a statement that can run, only strings and comments change, so no text can hide what it does.
+The placeholders of an interpolated string count as code, and each piece of its text as a string.
 
 ===========================================================  ====================================
 Secret                                                       Masked
@@ -12,13 +13,17 @@ A key such as ``token``, beside a call with a namespace      Its string
 A URL                                                        Its credentials, query and fragment
 ===========================================================  ====================================
 
+If an interpolated string has such a key, or begins a URL, all its later strings are masked too.
+
 The rules need only tokens, so they also hold for the beginning of a long statement.
 """
 
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from cluster_core.cypher.interpolation import with_plain_quotes
 from cluster_core.files.locations import name_of
 
 __all__ = [
@@ -74,8 +79,10 @@ _CREDENTIALS: Final = (
     "api-key",
 )
 """How the names of keys with secrets end."""
-_CREDENTIAL_KEY: Final = re.compile(rf"""(?i)(?:{"|".join(_CREDENTIALS)})`?\s*+:\s*+(?=\\*+['"])""")
-_PLUS: Final = re.compile(r"\s*+\+\s*+")
+_CREDENTIAL_KEY: Final = re.compile(
+    rf"""(?i)(?:{"|".join(_CREDENTIALS)})`?\s*+:\s*+s?(?=\\*+['"])"""
+)
+_PLUS: Final = re.compile(r"\s*+\+\s*+[sS]?")
 _NAMESPACED_CALL: Final = re.compile(r"\.\w++`?\s*+\(")
 _CALL: Final = re.compile(r"(?i)(?<![\w.])(?:CALL\s++)?([\w.]++)\(")
 _MAY_TAKE_SECRETS: Final = re.compile(r"(?i)\b(?:USER|CALL|OPTIONS)\s|[\w`]\(|\.\w++\s++\(")
@@ -100,7 +107,7 @@ def masked(text: str, *, literals: bool = False) -> str:
     "MATCH (p1 {name: '******'}) SET p1.salary = ******"
     """
     if literals:
-        return _LITERAL.sub(_blanked, text)
+        return _LITERAL.sub(partial(_blanked, text), with_plain_quotes(text))
     return _masked_from(text, _password_offset(text))
 
 
@@ -148,7 +155,7 @@ def _password_offset(text: str) -> int | None:
     if not may_set_password(text):
         return None
     has_command = _COMMAND.search(text) is not None
-    for token in _QUOTED_OR_PASSWORD.finditer(text):
+    for token in _QUOTED_OR_PASSWORD.finditer(with_plain_quotes(text)):
         if token.lastgroup == "keyword":
             return token.end()
         if token.lastgroup in ("single", "double"):
@@ -167,10 +174,20 @@ def _credential_offsets(text: str) -> set[int]:
     return set()
 
 
-def _blanked(token: re.Match[str]) -> str:
+def _blanked(text: str, token: re.Match[str]) -> str:
     if (kind := token.lastgroup) is None:
         return token[0]
-    return REDACTED if kind == "bare" else token[kind] + REDACTED + _CLOSERS[kind]
+    if kind == "bare":
+        return REDACTED
+    opener, _, closer = _delimited(text, token, kind)
+    return opener + REDACTED + (closer or _CLOSERS[kind])
+
+
+def _delimited(text: str, token: re.Match[str], kind: str) -> tuple[str, str, str]:
+    """Split a string or comment. Its delimiters are those of ``text``, so they may be braces."""
+    start = token.end(kind)
+    content = token.string[start : token.end()].removesuffix(_CLOSERS[kind])
+    return text[token.start() : start], content, text[start + len(content) : token.end()]
 
 
 def _masked_from(text: str, offset: int | None, *, only_passwords: bool = False) -> str:
@@ -179,13 +196,17 @@ def _masked_from(text: str, offset: int | None, *, only_passwords: bool = False)
     if offset is None and not (credentials or "://" in text or may_set_password(text)):
         return text
 
+    hidden_depth = 0
+    """The open placeholders within an interpolated string whose rest is secret."""
+
     def mask(token: re.Match[str]) -> str:
+        nonlocal hidden_depth
         if (kind := token.lastgroup) is None:
             return token[0]
         start = token.end(kind)
-        content = text[start : token.end()].removesuffix(_CLOSERS[kind])
-        closer = text[start + len(content) : token.end()]
-        if token.start() in credentials:
+        opener, content, closer = _delimited(text, token, kind)
+        if hidden_depth or token.start() in credentials:
+            hidden_depth += (closer == "{") - (opener == "}" and hidden_depth > 0)
             content = REDACTED
             if plus := _PLUS.match(text, token.end()):
                 credentials.add(plus.end())
@@ -193,9 +214,13 @@ def _masked_from(text: str, offset: int | None, *, only_passwords: bool = False)
             content = text[start:offset] + REDACTED
         elif kind in ("line", "block") and (keyword := _KEYWORD.search(content)):
             content = content[: keyword.end()] + REDACTED
-        return token[kind] + (content if only_passwords else _masked_content(content)) + closer
+        elif closer == "{" and not only_passwords and (url := _URL.search(content)):
+            hidden_depth = 1
+            if url.end() == len(content) and "/" not in url[0].partition("://")[2]:
+                content = content[: url.start() + url[0].index("://")] + "://" + REDACTED
+        return opener + (content if only_passwords else _masked_content(content)) + closer
 
-    return _QUOTED.sub(mask, text)
+    return _QUOTED.sub(mask, with_plain_quotes(text))
 
 
 def _masked_content(content: str) -> str:

@@ -51,6 +51,7 @@ MistakeKind = Literal[
     "shadowed variable",
     "optional procedure",
     "optional subquery",
+    "repeated relationship",
     "pattern after a call",
     "update after all calls",
     "unordered writes",
@@ -315,6 +316,17 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         "INFORMATION",
         "GENERIC",
         "{}() yields no columns, so the call keeps every row anyway.",
+    ),
+    "repeated relationship": _Advice(
+        _kind(
+            "RepeatedRelationshipReference",
+            "This pattern has no match.",
+            "01N63",
+            "warn: repeated relationship pattern variable",
+        ),
+        "WARNING",
+        "GENERIC",
+        "`{}` is used twice, but a relationship matches only once without REPEATABLE ELEMENTS.",
     ),
     "optional subquery": _Advice(
         _kind(

@@ -26,6 +26,12 @@ Contents = dict[str, set[Hashable]]
 _KINDS: Final = ("nodes", "relationships", "properties", "labels")
 _RAISED: Final = re.compile(r"an? (\w+) should be raised at (.+): (\S+)")
 
+_ANSWERED_BY_CYPHER_25: Final = (
+    "clauses/match/Match3:29",
+    "expressions/typeConversion/TypeConversion4:10",
+)
+"""These expect an error where Cypher 25 has an answer, so they run with the prefix ``CYPHER 5``."""
+
 
 class Trial:
     """One run of a scenario. ``database`` must be empty; ``folder`` holds the TCK.
@@ -52,15 +58,16 @@ class Trial:
                 elif "should be" in step.text or step.text == "no side effects":
                     self._compare(step)
                 else:
-                    await self._do(step)
+                    is_old = scenario.name.partition(".")[0] in _ANSWERED_BY_CYPHER_25
+                    await self._do(step, "CYPHER 5 " * is_old)
 
-    async def _do(self, step: Step) -> None:
+    async def _do(self, step: Step, prefix: str) -> None:
         if step.text == "having executed:":
             await self._database.execute_cypher(step.statement)
         elif step.text == "parameters are:":
             self._parameters = {name: read(value) for name, value in step.table}
         elif step.text == "executing query:":
-            await self._execute(step.statement)
+            await self._execute(prefix + step.statement)
         elif step.text == "executing control query:":
             self._outcome = await self._database.execute_cypher(step.statement)
         elif graph := re.fullmatch(r"the (\S+) graph", step.text):

@@ -336,6 +336,9 @@ class Batching:
     on_error: str
     status: int | None
     retry_s: Expression | None
+    disjoint_keys: list[Expression]
+    infers_keys: bool
+    """The subquery evaluates such a key too, and reports its errors under ``on_error``."""
     later_slots: list[int] | None = None
     """The slots whose values later clauses inspect. None if those clauses must wait for the last
     batch anyway, because they search the graph or could end the input early.

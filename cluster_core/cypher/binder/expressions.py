@@ -8,6 +8,7 @@ from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.binder.ids import bind_case_test, bind_comparison, is_id
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import check_operands, item_kind, require
+from cluster_core.cypher.binder.versions import in_version
 from cluster_core.cypher.errors import argument_error, syntax_error
 from cluster_core.cypher.functions import ALIASES, FUNCTIONS, Signature
 from cluster_core.cypher.parser import expressions
@@ -115,7 +116,7 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
         return Slot(slot, start=call.start, end=call.end)
     scope.info.has_guards |= function.is_guard
     scope.info.builds_vector_or_uuid |= function.gives in (Kind.VECTOR, Kind.UUID)
-    return _with_arguments(call, function, scope, lift)
+    return in_version(_with_arguments(call, function, scope, lift), scope.info)
 
 
 def _as_subquery(call: Call, procedure: Procedure, scope: Scope, lift: Lift | None) -> Expression:

@@ -22,6 +22,7 @@ from cluster_core.cypher.binder.path_modes import is_acyclic, with_quantified_pa
 from cluster_core.cypher.binder.repetitions import declare_groups, inner_scope, set_body
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.notifications import Mistake
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import (
     ElementPattern,
@@ -178,13 +179,12 @@ class _GraphBinder:
             relationship, Kind.LIST if relationship.length else Kind.RELATIONSHIP
         )
         if variable := relationship.variable:
-            if variable.name in self.relationship_names and may_repeat:
+            if variable.name in self.relationship_names:
+                if not may_repeat:
+                    self._note_repeated(relationship, variable)
                 known, slot = slot, self.info.slot(Kind.RELATIONSHIP)
                 self.info.uses.append(slot)
                 self.graph.conditions.append(expressions.Binary("=", Slot(slot), Slot(known)))
-            elif variable.name in self.relationship_names:
-                message = f"`{variable.name}` is used twice, but a relationship matches only once"
-                raise syntax_error("RelationshipUniquenessViolation", message, variable.start)
             self.relationship_names.add(variable.name)
         names = relationship.labels.names("any") if relationship.labels else None
         types = tuple(dict.fromkeys(names)) if names else None
@@ -194,6 +194,15 @@ class _GraphBinder:
         self.graph.links.append(link)
         self.elements.append((relationship, slot, link))
         return link
+
+    def _note_repeated(
+        self, relationship: RelationshipPattern, variable: expressions.Variable
+    ) -> None:
+        """A pattern that needs one relationship twice has no match. openCypher refuses it."""
+        if self.info.version == "5" or relationship.length is not None:
+            message = f"`{variable.name}` is used twice, but a relationship matches only once"
+            raise syntax_error("RelationshipUniquenessViolation", message, variable.start)
+        self.info.mistakes.append(Mistake(variable.start, "repeated relationship", variable.name))
 
     def _conditions(self, element: ElementPattern, slot: int, link: Link | None) -> None:
         scope = self.scope

@@ -14,6 +14,7 @@ from cluster_core.cypher.binder.composition import (
     one_row,
     united,
 )
+from cluster_core.cypher.binder.disjoint_keys import inferred_keys
 from cluster_core.cypher.binder.expressions import (
     bind,
     bind_condition,
@@ -51,7 +52,7 @@ _WRITING: Final = (tree.Create, tree.Merge, tree.Update, tree.Delete, tree.Forea
 
 def bind_statement(query: tree.Query) -> tuple[bound_tree.Query, StatementInfo]:
     """Bind a statement. Raises the first error as a CypherError with its offset."""
-    info = StatementInfo(_nested)
+    info = StatementInfo(_nested, query.version)
     result = _query(query, Scope(info), "statement")
     if 0 < info.writes_in_transactions < info.writes:
         raise _misplaced("with CALL { … } IN TRANSACTIONS, no other clause may write", query)
@@ -205,7 +206,7 @@ class _Branch:
         scope, info = self.scope, self.info
         if call.batching is not None and self.place != "statement":
             raise _misplaced("IN TRANSACTIONS cannot be inside a subquery or WHEN", call)
-        writes_before = info.writes
+        writes_before, uses_before = info.writes, len(info.uses)
         info.depth += SUBQUERY_NESTING
         if call.imports is None:
             query = _query(call.query, Scope(info), "call", importable=scope)
@@ -218,7 +219,13 @@ class _Branch:
         info.mistakes += shadowed_variables(call, scope)
         if call.optional and not query.columns:
             info.mistakes.append(Mistake(call.start, "optional subquery"))
+        keys = []
         if call.batching is not None:
+            if call.batching.disjoint_by == "AUTO":
+                imports = set(info.uses[uses_before:]).intersection(scope.visible().values())
+                keys = inferred_keys(query, imports, info)
+            else:
+                keys = [bind(key, scope) for key in call.batching.disjoint_by]
             info.writes += 1
             info.writes_in_transactions += info.writes - writes_before
         for name, slot in query.columns.items():
@@ -226,7 +233,7 @@ class _Branch:
             scope.own[name] = slot
         batching = None
         if call.batching is not None:
-            batching = _batching_options(call.batching, scope)
+            batching = _batching_options(call.batching, keys, scope)
             self._after_batching = _LaterClauses(batching, info, len(self.clauses) + 1)
         return bound_tree.CallSubquery(query, call.optional, batching)
 
@@ -293,13 +300,16 @@ def _in_yield_order(clause: tree.Projection, scope: Scope) -> tree.Projection:
     return replace(clause, everything=False, items=items + clause.items)
 
 
-def _batching_options(batching: tree.Batching, scope: Scope) -> bound_tree.Batching:
+def _batching_options(
+    batching: tree.Batching, keys: list[Expression], scope: Scope
+) -> bound_tree.Batching:
     rows = bind_row_count(batching.rows, scope, "IN TRANSACTIONS")
     assert rows is not None
     concurrency = _constant(batching.concurrency, Kind.INTEGER, scope, "CONCURRENT")
     retry_s = _constant(batching.retry_s, Kind.INTEGER | Kind.FLOAT, scope, "RETRY")
     status = None if batching.status is None else scope.declare(batching.status, Kind.MAP)
-    return bound_tree.Batching(rows, concurrency, batching.on_error, status, retry_s)
+    is_auto = batching.disjoint_by == "AUTO"
+    return bound_tree.Batching(rows, concurrency, batching.on_error, status, retry_s, keys, is_auto)
 
 
 def _constant(value: Expression | None, wanted: Kind, scope: Scope, of: str) -> Expression | None:

@@ -27,6 +27,8 @@ class StatementInfo:
 
     nested: Callable[[Expression, Scope], Expression]
     """Binds an expression that contains clauses or patterns."""
+    version: str | None = None
+    """The number after ``CYPHER`` (``versions.py``)."""
     names: list[str] = field(default_factory=list)
     """The variable name of each slot; empty for an anonymous one."""
     kinds: list[Kind] = field(default_factory=list)

@@ -15,6 +15,7 @@ from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.procedures.registry import ALL_AGGREGATES
+from cluster_core.cypher.semantics.stringification import SCALARS
 from cluster_core.cypher.values import Kind, kind_of, lacks_properties
 
 __all__ = ["check_operands", "item_kind", "kind", "require"]
@@ -28,7 +29,7 @@ _OPERANDS: Final = {
     "/": (_SCALABLE, Kind.NUMBER),
     "%": (Kind.NUMBER, Kind.NUMBER),
     "^": (Kind.NUMBER, Kind.NUMBER),
-    "||": (_JOINABLE, _JOINABLE),
+    "||": (_JOINABLE | Kind.PATH, _JOINABLE | Kind.PATH),
     "IN": (Kind.ANY, Kind.LIST),
 }
 _RESULTS: Final = {
@@ -39,10 +40,15 @@ _RESULTS: Final = {
     "%": Kind.NUMBER,
     "^": Kind.FLOAT,
     "||": _JOINABLE,
+    "PATH": Kind.PATH,
+    "MAP": Kind.MAP,
+    "SCALAR": SCALARS,
     "EXISTS": Kind.BOOLEAN,
     "COUNT": Kind.INTEGER,
     "COLLECT": Kind.LIST,
 }
+_JOINED_BY: Final = {"+": Kind.MAP, "||": Kind.PATH}
+"""Results that need two operands of their own type."""
 _ALWAYS: Final[dict[type, Kind]] = {
     **dict.fromkeys((expressions.ListOf, expressions.Slice, expressions.Comprehension), Kind.LIST),
     **dict.fromkeys((expressions.MapOf, expressions.MapProjection), Kind.MAP),
@@ -65,7 +71,7 @@ def kind(expression: Expression, info: StatementInfo) -> Kind:
         case expressions.Parameter(_, expressions.LiteralType(known)):
             return known
         case expressions.Binary() | expressions.Unary():
-            return _RESULTS.get(expression.operator, Kind.BOOLEAN)
+            return _result_kind(expression, info)
         case expressions.Call():
             return (FUNCTIONS.get(expression.name) or ALL_AGGREGATES[expression.name]).gives
         case Nested("FIRST", query):
@@ -73,6 +79,15 @@ def kind(expression: Expression, info: StatementInfo) -> Kind:
         case Nested():
             return _RESULTS[expression.kind]
     return _ALWAYS.get(type(expression), Kind.ANY)
+
+
+def _result_kind(operation: expressions.Binary | expressions.Unary, info: StatementInfo) -> Kind:
+    result = _RESULTS.get(operation.operator, Kind.BOOLEAN)
+    own = _JOINED_BY.get(operation.operator)
+    if own is None or isinstance(operation, expressions.Unary):
+        return result
+    may_join = kind(operation.right, info) & own and kind(operation.left, info) & own
+    return result | own if may_join else result
 
 
 def item_kind(items: Expression, info: StatementInfo) -> Kind:
@@ -107,6 +122,9 @@ def check_operands(expression: Expression, info: StatementInfo) -> None:
             require(right, _OPERANDS[operator][1], info, operator)
         case expressions.Unary("-" | "+" as operator, operand):
             require(operand, _SCALABLE, info, operator)
+        case expressions.Unary("PATH", elements):
+            for element in elements.parts():
+                require(element, Kind.ELEMENT, info, "PATH")
         case expressions.HasLabels(subject):
             require(subject, Kind.ELEMENT, info, "a label predicate")
         case expressions.HasDynamicLabels(subject, _, values):

@@ -1,7 +1,8 @@
 """Type conversion functions. A string that cannot be parsed converts to null.
 
 Each has three forms: ``toInteger`` raises for an unsupported type, ``toIntegerOrNull`` returns
-null instead, and ``toIntegerList`` applies the latter to each item.
+null instead, and ``toIntegerList`` applies the latter to each item. ``toString`` takes any value,
+but its other forms do so only in Cypher 25 (``binder/versions.py``).
 """
 
 import math
@@ -13,6 +14,7 @@ from typing import Final
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.semantics.arithmetic import text_of
+from cluster_core.cypher.semantics.stringification import SCALARS, stringified
 from cluster_core.cypher.semantics.type_specs import type_of
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
@@ -61,7 +63,12 @@ def _to_integer(value: str | float) -> int | None:
 
 
 def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> Iterator[Function]:
-    strict = Function(name, (takes,), gives, body=body)
+    yield (strict := Function(name, (takes,), gives, body=body))
+    yield from _lenient_forms(strict)
+
+
+def _lenient_forms(strict: Function) -> Iterator[Function]:
+    name, gives, body = strict.name, strict.gives, strict.body
 
     def or_null(value: Datum) -> Datum:
         try:
@@ -84,7 +91,6 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
         except CypherError:
             return list(map(or_null, items))
 
-    yield strict
     yield Function(f"{name}OrNull", (Kind.ANY,), gives, body=or_null)
     lists = Kind.LIST | Kind.VECTOR if gives in Kind.NUMBER else Kind.LIST
     yield Function(f"{name}List", (lists,), Kind.LIST, body=each, by_item=True)
@@ -96,12 +102,10 @@ TABLE: Final = (
     *_three("toBoolean", Kind.STRING | Kind.BOOLEAN | Kind.INTEGER, Kind.BOOLEAN, _to_boolean),
     *_three("toInteger", _PLAIN, Kind.INTEGER, _to_integer),
     *_three("toFloat", Kind.STRING | Kind.NUMBER, Kind.FLOAT, _to_float),
-    *_three(
-        "toString",
-        _PLAIN | Kind.TEMPORAL | Kind.POINT | Kind.LINK | Kind.VECTOR | Kind.UUID,
-        Kind.STRING,
-        text_of,
+    Function(
+        "toString", (Kind.ANY,), Kind.STRING, body=stringified, by_item=True, reads_records=True
     ),
+    *_lenient_forms(Function("toString", (SCALARS,), Kind.STRING, body=text_of)),
     Function(
         "valueType",
         (Kind.ANY,),

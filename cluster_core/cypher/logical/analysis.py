@@ -92,6 +92,7 @@ def expressions_of(operator: Operator) -> list[Expression]:
             found = [*operator.arguments, operator.where]
         case CallSubquery(batching=batching):
             found = [batching.rows, batching.concurrency, batching.retry_s] if batching else []
+            found = [*found, *(batching.disjoint_keys if batching else ())]
         case Create() | Merge() | Update() | Delete():
             found = list(_in_write(operator))
         case _:

@@ -501,6 +501,8 @@ class Dependencies:
             case tree.HasDynamicLabels() | tree.Call("labels"):
                 return {("label", None)}
             case tree.Call(name) if self._gets_elements(part):
+                if name == "tostring":
+                    return {("label", None)}
                 return {_EXISTENCE} if name in _IGNORING_CONTENT else set(_CONTENT)
         return set()
 

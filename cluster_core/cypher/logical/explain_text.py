@@ -97,6 +97,10 @@ class ExplainFormatter:
                 return f"({self.all_of(operands, f' {operator} ')})"
             case tree.Unary("NOT" | "-" | "+" as operator, operand):
                 return f"{operator}{' ' * (operator == 'NOT')}{self._operand(operand)}"
+            case tree.Unary("PATH" | "MAP" as constructor, items):
+                return f"{constructor} {self.of(items)}"
+            case tree.Unary("SCALAR", operand):
+                return self.of(operand)
             case tree.Unary(operator, operand):
                 return f"{self._operand(operand)} {operator}"
             case tree.IsTyped(operand, spec):

@@ -21,12 +21,15 @@ def batching_options(parser: ExpressionParser) -> Batching | None:
     if not parser.accept("IN"):
         return None
     batching = Batching(Constant(ROWS_PER_TRANSACTION), Constant(1))
-    if parser.key not in ("TRANSACTIONS", "TRANSACTION", END):
+    if is_concurrent := parser.key not in ("TRANSACTIONS", "TRANSACTION", END):
         batching.concurrency = None if parser.key == "CONCURRENT" else parser.expression()
         parser.expect("CONCURRENT")
     parser.expect("TRANSACTIONS")
-    options = {"OF", "ON", "REPORT"}
+    options = {"OF", "DISJOINT", "ON", "REPORT"}
     while parser.key in options:
+        if parser.key == "DISJOINT" and not is_concurrent:
+            message = "DISJOINT BY needs IN CONCURRENT TRANSACTIONS"
+            raise parser.refusal(message, "InvalidClauseComposition")
         options.remove(parser.key)
         _option(parser, batching)
     if batching.status is not None and batching.on_error == "FAIL" and batching.retry_s is None:
@@ -40,12 +43,25 @@ def _option(parser: ExpressionParser, batching: Batching) -> None:
         batching.rows = parser.expression()
         if not parser.accept("ROW"):
             parser.expect("ROWS")
+    elif parser.accept("DISJOINT"):
+        parser.expect("BY")
+        _disjoint_by(parser, batching)
     elif parser.accept("ON"):
         parser.expect("ERROR")
         _on_error(parser, batching)
     else:
         parser.expect("REPORT", "STATUS", "AS")
         batching.status = parser.variable()
+
+
+def _disjoint_by(parser: ExpressionParser, batching: Batching) -> None:
+    if parser.accept("AUTO"):
+        batching.disjoint_by = "AUTO"
+    elif parser.accept("("):
+        batching.disjoint_by = parser.separated(parser.expression)
+        parser.expect(")")
+    elif not parser.accept("NONE"):
+        raise parser.unexpected("`AUTO`, `NONE` or keys in parentheses")
 
 
 def _on_error(parser: ExpressionParser, batching: Batching) -> None:

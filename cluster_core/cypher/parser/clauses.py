@@ -25,6 +25,8 @@ class Query(Placed):
 
     branches: list[list[Clause]]
     distinct: bool = False
+    version: str | None = field(default=None, compare=False, kw_only=True)
+    """The number after ``CYPHER``, if this is the whole statement."""
 
 
 @dataclass(slots=True)
@@ -221,6 +223,7 @@ class Batching:
     status: Variable | None = None
     retry_s: Expression | None = None
     """The duration of ``ON ERROR RETRY``, after which ``on_error`` applies."""
+    disjoint_by: list[Expression] | Literal["AUTO"] = field(default_factory=list)
 
 
 @dataclass(slots=True)

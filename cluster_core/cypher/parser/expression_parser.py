@@ -7,9 +7,10 @@ from typing import Final
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.clauses import Match, Query, Subquery
 from cluster_core.cypher.parser.expressions import Expression
-from cluster_core.cypher.parser.lexer import END, NUMBER, PARAMETER, QUOTED, STRING
+from cluster_core.cypher.parser.lexer import END, INTERPOLATED, NUMBER, PARAMETER, QUOTED, STRING
 from cluster_core.cypher.parser.numbers import number_of
 from cluster_core.cypher.parser.pattern_parser import PATH_OPENERS, SHORTEST, PatternParser
+from cluster_core.cypher.parser.rewritten_forms import all_reduce, concatenation, map_comprehension
 from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.parser.types import type_spec
 from cluster_core.cypher.parser.vector_calls import VECTOR_CALLS, vector_arguments
@@ -31,9 +32,11 @@ _WORDS: Final = {"TRUE": True, "FALSE": False, "NULL": None}
 _FLOATS: Final = {"NaN": math.nan, "Infinity": math.inf, "Inf": math.inf}
 _NORMAL_FORMS: Final = ("NFC", "NFD", "NFKC", "NFKD")
 _AFTER_IS: Final = ("NOT", "NULL", "TYPED", ":", "NORMALIZED", *_NORMAL_FORMS)
+_AFTER_CASE_IS: Final = (*_AFTER_IS, "LABELED", "BEFORE", "AFTER", "SAME")
 _CASE_OPERATORS: Final = ("=", "<>", "<", "<=", ">", ">=", "=~")
 _TRIMS: Final = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}
 _ALL_REDUCE_NESTING: Final = 6
+_MAP_COMPREHENSION_NESTING: Final = 8
 _AFTER_VARIABLE: Final = frozenset((*_LEVELS, ")", ",", ".", "[", "{", ":"))
 _ONLY_AFTER_OPERAND: Final = frozenset((".", ":", "=", "<>", "<", "<=", ">", ">=", "*", "END"))
 _AFTER_EXPRESSION: Final = frozenset(
@@ -42,6 +45,12 @@ _AFTER_EXPRESSION: Final = frozenset(
     REMOVE RETURN SEARCH SET SHOW SKIP TERMINATE THEN UNION UNWIND USE WHEN WHERE WITH""".split()
 )
 """The words that can follow a condition, other than those before ``BY``."""
+_OPERAND_STARTS: Final = frozenset((NUMBER, STRING, INTERPOLATED, PARAMETER, "(", "[", "{"))
+_LAST_WORDS: Final = frozenset(("ASC", "ASCENDING", "DESC", "DESCENDING", "END", "FINISH"))
+"""Those of ``_AFTER_EXPRESSION`` that need nothing after them."""
+_AFTER_OPERAND: Final = frozenset(
+    (".", ",", ")", "]", "}", ";", END, "AND", "AS", "OR", "RETURN", "THEN", "WITH", "XOR")
+)
 _SPECIAL_FORMS: Final = frozenset(
     ("ALL", "ANY", "NONE", "SINGLE", "REDUCE", "ALLREDUCE", "EXISTS", "PROPERTY_EXISTS")
 )
@@ -60,10 +69,12 @@ def precedence(expression: Expression) -> int:
             return _SIGN
         case expressions.Constant(int() | float() as number) if number < 0:
             return _SIGN
+        case expressions.Unary("PATH" | "MAP" | "SCALAR"):
+            pass
         case expressions.Unary() | expressions.IsTyped() | expressions.IsNormalized():
             return _PREDICATE
         case expressions.Binary(operator) | expressions.Connective(operator):
-            return _LEVELS[operator.removesuffix(" WITH")]
+            return _LEVELS[operator.partition(" ")[0]]
     return _SIGN + 1
 
 
@@ -128,12 +139,36 @@ class ExpressionParser(PatternParser):
             form = "NFC" if self.key == "NORMALIZED" else self.take().key
             self.expect("NORMALIZED")
             test = expressions.IsNormalized(operand, form)
+        elif self._sees_chronology(0, may_be_label=isinstance(operand, expressions.Variable)):
+            words = [self.take().key for _ in range(1 + (self.key == "SAME"))]
+            test = expressions.Binary(
+                " ".join(["IS", *words]), operand, self.expression(_PREDICATE)
+            )
         elif self._accept_labeled() or isinstance(operand, expressions.Variable):
             test = expressions.label_predicate(operand, self.label_expression())
         else:
-            raise self.unexpected("`NULL`, `::`, `TYPED`, `NORMALIZED` or `LABELED`")
+            raise self.unexpected(
+                "`NULL`, `::`, `TYPED`, `NORMALIZED`, `LABELED`, `BEFORE`, `AFTER` or `SAME`"
+            )
         test.start = operand.start  # without an end, since its text may include the NOT
         return expressions.Unary("NOT", test) if is_negated else test
+
+    def _sees_chronology(self, ahead: int, *, may_be_label: bool) -> bool:
+        """Tell ``IS BEFORE x`` from ``IS Before``, a label predicate that a keyword may follow."""
+        word, operand, following = self.tokens[self.position + ahead : self.position + ahead + 3]
+        if word.key not in ("BEFORE", "AFTER"):
+            return word.key == "SAME" and operand.key in ("INSTANT", "REPRESENTATION")
+        if not may_be_label or not operand.is_name:
+            return not may_be_label or operand.key in _OPERAND_STARTS
+        if operand.key not in _AFTER_EXPRESSION:
+            return following.key != "BY"
+        if operand.text not in self.variables:
+            return False
+        if operand.key == "END":
+            return not self.open_cases or following.key in (".", "THEN")
+        return following.key == "." or (
+            operand.key not in _LAST_WORDS and following.key in _AFTER_OPERAND
+        )
 
     def _accept_labeled(self) -> bool:
         """Consume ``LABELED``, unless it is itself the label."""
@@ -167,10 +202,15 @@ class ExpressionParser(PatternParser):
             else:
                 subject = self._subscript(subject)
             self.placed(subject, start)
-        if self.key == ":" and not self.sees(":", ":"):
+        if self.key == ":" and not self.sees(":", ":") and self.position not in self.bars:
             return self.placed(expressions.label_predicate(subject, self.labels()), start)
-        is_variable = isinstance(subject, expressions.Variable)
-        if is_variable and self.keys[self.position + 1] not in _AFTER_IS and self.accept("IS"):
+        if (
+            self.key == "IS"
+            and isinstance(subject, expressions.Variable)
+            and self.keys[self.position + 1] not in _AFTER_IS
+            and not self._sees_chronology(1, may_be_label=True)
+        ):
+            self.take()
             self._accept_labeled()
             return self.placed(expressions.label_predicate(subject, self.label_expression()), start)
         return subject
@@ -198,9 +238,10 @@ class ExpressionParser(PatternParser):
             found = expressions.Parameter(self.take().text)
         elif token.key == "[":
             found = self._bracketed()
-        elif self.accept("{"):
-            entries = self.until("}", self._entry)
-            found = expressions.MapOf([key for key, _ in entries], [value for _, value in entries])
+        elif token.key == "{":
+            found = self._braced()
+        elif token.key == INTERPOLATED:
+            found = self._interpolated()
         elif self.begins_pattern(self.position):
             found = expressions.PatternPredicate(self.path())
         elif self.accept("("):
@@ -209,6 +250,70 @@ class ExpressionParser(PatternParser):
         else:
             raise self.unexpected("an expression")
         return self.placed(found, token.start)
+
+    def _interpolated(self) -> Expression:
+        """``s'a{x}'`` is ``'a' || toString(x)``."""
+        start = self.take().start
+        texts: list[Expression] = []
+        while True:
+            piece = self.take()
+            if piece.text:
+                texts.append(expressions.Constant(piece.text, start=start))
+            if self.text[piece.end - 1] != "{":
+                return concatenation(texts)
+            self.expect("{")
+            value = self.expression()
+            texts.append(expressions.Call("tostring", [value], start=value.start))
+            self.expect("}")
+
+    def _braced(self) -> Expression:
+        if self._reserve_map_separators(self.position):
+            return self._map_comprehension()
+        self.take()
+        entries = self.until("}", self._entry)
+        return expressions.MapOf([key for key, _ in entries], [value for _, value in entries])
+
+    def _reserve_map_separators(self, opening: int) -> bool:
+        """Mark the ``|`` and the ``:`` of a map comprehension, or return False for a literal.
+
+        ``{k: v IN list}`` is a literal, and so is one whose only ``|`` is in a label expression.
+        """
+        keys = self.keys
+        source = opening + (5 if keys[opening + 2] == ":" else 3)
+        if keys[source - 1] != "IN" or self._has_items(opening):
+            return False
+        signs, cases = [], 0
+        for at in self.directly_inside(opening):
+            if at >= source and keys[at - 1] != ".":
+                cases += (keys[at] == "CASE") - (keys[at] == "END" and cases > 0)
+                if not cases and keys[at] in ("WHERE", "|", ":", "IS"):
+                    signs.append(at)
+        colons = [at for at in signs if keys[at] == ":" and ":" not in (keys[at - 1], keys[at + 1])]
+        bars = [at for at in signs if keys[at] == "|" and colons and at < colons[-1]]
+        if not bars or keys[signs[0]] not in ("WHERE", "|"):
+            return False
+        bar = bars[0] if bars[0] == signs[0] else bars[-1]
+        self.bars |= {bar, next(at for at in colons if at > bar)}
+        return True
+
+    def _map_comprehension(self) -> Expression:
+        self.take()
+        self.descend(_MAP_COMPREHENSION_NESTING)
+        key = None
+        if self.keys[self.position + 1] == ":":
+            key = self.variable()
+            self.take()
+            if self.token.text == key.name:
+                raise self.refusal("the key and the value need two names", "VariableAlreadyBound")
+        variable, source = self.iteration()
+        condition = self.where()
+        self.expect("|")
+        name = self.expression()
+        self.expect(":")
+        pair = expressions.ListOf([name, self.expression()])
+        self.depth -= _MAP_COMPREHENSION_NESTING
+        self.expect("}")
+        return map_comprehension(key, expressions.Comprehension(variable, source, condition, pair))
 
     def _entry(self) -> tuple[str, Expression]:
         key = self.take().text if self.key == QUOTED else self.name("a key")
@@ -223,6 +328,9 @@ class ExpressionParser(PatternParser):
             return expressions.Constant(_FLOATS[self.take().text])
         if key == "CASE" and self._begins_case():
             return self._case()
+        if key == "PATH" and following == "[" and self._has_items(self.position + 1):
+            self.take()
+            return expressions.Unary("PATH", self.atom())
         if following == "{":
             return self._subquery() if key in ("EXISTS", "COUNT", "COLLECT") else self._projection()
         if following == "(":
@@ -299,7 +407,7 @@ class ExpressionParser(PatternParser):
             self.descend(_ALL_REDUCE_NESTING)
             reduction = self._reduce(opening)
             self.expect(",")
-            found = _all_reduce(reduction, self.expression())
+            found = all_reduce(reduction, self.expression())
             self.depth -= _ALL_REDUCE_NESTING
         elif key == "PROPERTY_EXISTS":
             found = self._property_exists()
@@ -425,10 +533,12 @@ class ExpressionParser(PatternParser):
         test: Expression
         if key in _CASE_OPERATORS:
             test = expressions.Binary(self.take().key, subject, self.expression(_COMPARISON))
-        elif (key == "IS" and following in _AFTER_IS) or (
+        elif (key == "IS" and following in _AFTER_CASE_IS) or (
             key in ("STARTS", "ENDS") and following == "WITH"
         ):
             test = self._infix(subject, _PREDICATE)
+        elif key == ":" and following != ":":
+            test = expressions.label_predicate(subject, self.labels())
         else:
             test = expressions.Binary("=", subject, self.expression())
         return self.placed(test, start)
@@ -470,23 +580,6 @@ class ExpressionParser(PatternParser):
         self.depth -= SUBQUERY_NESTING
         self.expect("}")
         return Subquery(kind, query)
-
-
-def _all_reduce(reduction: expressions.Reduce, condition: Expression) -> Expression:
-    """Rewrite ``allReduce`` as a reduction to a pair of the accumulator and the verdict so far."""
-
-    def item(pair: Expression, index: int) -> Expression:
-        return expressions.Subscript(pair, expressions.Constant(index))
-
-    state, accumulator = expressions.Variable(""), reduction.accumulator
-    verdict = expressions.Connective("AND", [item(state, 1), condition])
-    values: Expression = expressions.ListOf([item(state, 0)])
-    for result in (reduction.step, expressions.ListOf([accumulator, verdict])):
-        values = expressions.Comprehension(accumulator, values, None, result)
-    is_decided = expressions.Unary("NOT", item(state, 1))
-    step = expressions.Case(None, [is_decided], [state], item(values, 0))
-    initial = expressions.ListOf([reduction.initial, expressions.Constant(True)])
-    return item(expressions.Reduce(state, initial, reduction.variable, reduction.source, step), 1)
 
 
 def _null_test(operator: str, operand: Expression) -> Expression:

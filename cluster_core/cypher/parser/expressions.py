@@ -223,7 +223,8 @@ def label_predicate(subject: Expression, labels: Labels) -> HasLabels | HasDynam
 class Unary(Expression):
     PARTS = ("operand",)
     operator: str
-    """``-``, ``+``, ``NOT``, ``IS NULL`` or ``IS NOT NULL``."""
+    """``-``, ``+``, ``NOT``, ``IS NULL`` or ``IS NOT NULL``. ``PATH`` and ``MAP`` build their value
+    from a list of elements or of pairs, and ``SCALAR`` raises an error for a compound value."""
     operand: Expression
 
 

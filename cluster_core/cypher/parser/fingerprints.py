@@ -7,6 +7,8 @@ share. A fingerprint has neither, so it may be kept and shown.
 import re
 from typing import Final
 
+from cluster_core.cypher.interpolation import with_plain_quotes
+
 __all__ = ["fingerprint_of", "without_values"]
 
 CHARACTERS_MAX: Final = 4_000
@@ -31,7 +33,14 @@ def fingerprint_of(text: str) -> str:
     >>> fingerprint_of("UNWIND [{a: 0x1f}, {a: true}] AS row // secret\\n RETURN [?, 'x'], $1")
     'UNWIND [{a: ?}, …] AS row RETURN [?, …], $1'
     """
-    plain = _IN_STATEMENT.sub(_replaced, text[:_READ_MAX]).strip()
+
+    def replaced(found: re.Match[str]) -> str:
+        """Keep the braces around the placeholders of an interpolated string."""
+        first, last = text[found.start()], text[found.end() - 1]
+        is_piece = found[0][0] in "'\""
+        return "}" * (first == "}") + _replaced(found) + "{" * (is_piece and last == "{")
+
+    plain = _IN_STATEMENT.sub(replaced, with_plain_quotes(text[:_READ_MAX])).strip()
     plain = _REPEATED.sub(lambda found: found[1] or f"{found[2]}, …", plain)
     is_cut = len(text) > _READ_MAX or len(plain) > CHARACTERS_MAX
     return plain[:CHARACTERS_MAX].encode(errors="replace").decode() + "…" * is_cut

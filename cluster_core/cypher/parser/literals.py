@@ -15,6 +15,7 @@ from operator import or_
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.interpolation import with_plain_quotes
 from cluster_core.cypher.parser import clauses
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Expression, LiteralType
@@ -69,10 +70,11 @@ class Literals:
         self.text: Final = text
         self._found: list[_Literal] = []
         pieces, end, items = list[str](), 0, 0
-        for match in _LITERAL.finditer(text):
+        for match in _LITERAL.finditer(with_plain_quotes(text)):
             if items > tokens_max:
                 break
-            if match.lastgroup and (literal := _literal(match)):
+            is_whole = text.startswith(match[0], match.start())  # no piece beside a placeholder
+            if match.lastgroup and is_whole and (literal := _literal(match)):
                 self._found.append(literal)
                 is_subscript = _ENDS_OPERAND.match(text, match.start() - 1) and match[0][0] == "["
                 pieces += text[end : match.start()], "[?]" if is_subscript else "?"

@@ -11,6 +11,7 @@ from typing import Final, Literal
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import clauses as tree
 from cluster_core.cypher.parser.administration import administration_command, shown_administration
+from cluster_core.cypher.parser.annotations import skip_annotations
 from cluster_core.cypher.parser.batching import batching_options
 from cluster_core.cypher.parser.clauses import Change, Clause, Statement
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
@@ -53,9 +54,13 @@ def parse_expression(text: str) -> Expression:
 
 class _Parser(QueryParser):
     def statement(self) -> Statement:
-        mode, runtime_start = preamble(self)
+        mode, version, runtime_start = preamble(self)
+        skip_annotations(self)
         self._use = use_clause(self)
+        skip_annotations(self)
         body = administration_command(self) or schema_command(self) or self.query()
+        if isinstance(body, tree.Query):
+            body.version = version
         if self.accept(";") and self.key != END:
             error = self.refusal("send one statement at a time")
             raise error.worded("Expected exactly one statement per query")
@@ -65,12 +70,15 @@ class _Parser(QueryParser):
 
     def _clauses(self) -> list[Clause]:
         clauses: list[Clause] = []
-        while read := _CLAUSES.get(self.key):
+        while True:
+            is_annotated = skip_annotations(self)
+            if (read := _CLAUSES.get(self.key)) is None:
+                break
             start = self.token.start
             clauses.append(self.placed(read(self), start))
             if len(clauses) == 1 and isinstance(clauses[0], tree.Projection):
                 self._inner_use_clause()  # it may follow the importing WITH of a subquery
-        if not clauses:
+        if is_annotated or not clauses:
             raise self.unexpected("a clause, such as MATCH, CREATE or RETURN")
         return clauses
 
@@ -414,5 +422,5 @@ _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
     "SHOW": _Parser._show,
     "TERMINATE": _Parser._terminate,
 }
-_AFTER_SUBJECT: Final = {END, ";", "YIELD", "WHERE", *_CLAUSES} - {"FOR", "LET", "FILTER"}
+_AFTER_SUBJECT: Final = {END, ";", "@", "YIELD", "WHERE", *_CLAUSES} - {"FOR", "LET", "FILTER"}
 """After ``SHOW TRANSACTIONS``, any other word is a variable with the ids."""

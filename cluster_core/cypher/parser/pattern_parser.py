@@ -10,7 +10,9 @@ from cluster_core.cypher.parser.expressions import (
     DynamicLabels,
     Expression,
     Labels,
+    MapOf,
     NodePattern,
+    Parameter,
     PathPattern,
     QuantifiedPattern,
     RelationshipPattern,
@@ -40,7 +42,7 @@ class PatternParser(TokenStream, ABC):
     def __init__(self, text: str, tokens_max: int) -> None:
         super().__init__(text, tokens_max)
         self.bars: set[int] = set()
-        """Positions of the ``|`` tokens that belong to a comprehension, not a label expression."""
+        """Positions of the ``|`` and ``:`` that belong to a comprehension, not to labels."""
 
     @abstractmethod
     def expression(self) -> Expression: ...
@@ -242,7 +244,10 @@ class PatternParser(TokenStream, ABC):
         return self.labels() if self.key == ":" else None
 
     def _properties(self) -> Expression | None:
-        return self.atom() if self.key in ("{", PARAMETER) else None
+        properties = self.atom() if self.key in ("{", PARAMETER) else None
+        if properties is not None and not isinstance(properties, MapOf | Parameter):
+            raise _invalid("a pattern cannot have a map comprehension: use SET", properties.start)
+        return properties
 
     def _length(self) -> tuple[int, int | None] | None:
         if not self.accept("*"):

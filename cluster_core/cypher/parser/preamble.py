@@ -1,6 +1,6 @@
 """Parser of the text before a statement's body: ``EXPLAIN``, ``PROFILE``, options and ``USE``."""
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from cluster_core.cypher.parser.lexer import NUMBER
 from cluster_core.cypher.parser.token_stream import TokenStream
@@ -30,17 +30,21 @@ _OPTION_NAMES: Final = {name.upper(): name for name in _OPTIONS}
 _INVALID: Final = "Statement.ArgumentError"
 
 
-def preamble(parser: TokenStream) -> tuple[Mode, int | None]:
-    """Parse ``EXPLAIN`` or ``PROFILE``, and ``CYPHER [version] [option=value …]``, in any order.
+class Preamble(NamedTuple):
+    mode: Mode
+    version: str | None
+    runtime_start: int | None
+    """The offset of an option that asks for a faster runtime."""
 
-    Return the mode, and the offset of an option that asks for a faster runtime.
-    """
-    runtime_start = None
+
+def preamble(parser: TokenStream) -> Preamble:
+    """Parse ``EXPLAIN`` or ``PROFILE``, and ``CYPHER [version] [option=value …]`` in any order."""
+    version = runtime_start = None
     mode: Mode = "run"
     options: dict[str, str] = {}
     while parser.key == "CYPHER" or parser.key in _MODES:
         if parser.accept("CYPHER"):
-            parser.accept(NUMBER)
+            version = parser.take().text if parser.key == NUMBER else version
             while parser.token.is_name and parser.keys[parser.position + 1] == "=":
                 start = parser.token.start
                 _option(parser, options)
@@ -50,7 +54,7 @@ def preamble(parser: TokenStream) -> tuple[Mode, int | None]:
             mode = _MODES[parser.take().key]
         else:
             raise parser.refusal("EXPLAIN and PROFILE cannot be combined").coded(_INVALID)
-    return mode, runtime_start
+    return Preamble(mode, version, runtime_start)
 
 
 def _option(parser: TokenStream, options: dict[str, str]) -> None:

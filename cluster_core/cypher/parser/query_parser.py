@@ -3,6 +3,7 @@
 from abc import abstractmethod
 
 from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.parser.annotations import skip_annotations
 from cluster_core.cypher.parser.clauses import Clause, Part, Projection, Query, When
 from cluster_core.cypher.parser.expression_parser import ExpressionParser
 from cluster_core.cypher.parser.preamble import use_clause
@@ -37,6 +38,7 @@ class QueryParser(ExpressionParser):
         return self.placed(Query([parts]), start)
 
     def _conditional(self) -> Query:
+        skip_annotations(self)
         if self.key != "WHEN":
             return self._union()
         start, when = self.token.start, When([], [])
@@ -69,6 +71,7 @@ class QueryParser(ExpressionParser):
         return self.placed(query, start)
 
     def _branch(self) -> list[Clause]:
+        skip_annotations(self)
         self._inner_use_clause()
         start = self.token.start
         if not self.accept("{"):

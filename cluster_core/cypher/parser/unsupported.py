@@ -8,11 +8,12 @@ from collections.abc import Sequence
 from itertools import pairwise, product
 from typing import Final
 
-from cluster_core.cypher.parser.lexer import PARAMETER, STRING
+from cluster_core.cypher.parser.lexer import PARAMETER
 
 __all__ = ["NO_DEFAULT_LANGUAGE", "advice_at", "advice_on"]
 
 _BEGINNING: Final = ""
+_NO_DEBUGGER: Final = "Cypher 25's debugger is not supported: PROFILE counts each operator's rows"
 NO_DEFAULT_LANGUAGE: Final = "DEFAULT LANGUAGE is not supported: Cypher 25 needs no prefix"
 
 _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
@@ -26,11 +27,9 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "a label or type from a parameter is written :$($name)": ((":", PARAMETER),),
     "GROUP BY follows the columns of RETURN or WITH": (("GROUP", "BY"),),
     "Cypher 25's graph types are not supported: write CREATE CONSTRAINT": (("CURRENT", "GRAPH"),),
-    "Cypher 25's string interpolation is not supported: join the parts with +": (("S", STRING),),
+    _NO_DEBUGGER: (("DEBUGSESSION", "="),),
+    "an annotation stands before a clause": tuple(product(("(", "[", ","), ("@",))),
     NO_DEFAULT_LANGUAGE: (("DEFAULT", "LANGUAGE"),),
-    "DISJOINT BY is not supported: leave it out, as batches that conflict are retried": (
-        ("DISJOINT", "BY"),
-    ),
     "Cypher 25's authorization rules are not supported: grant roles to users": (
         *product(("AUTH",), ("RULE", "RULES")),
     ),
@@ -48,6 +47,9 @@ _NAMES: Final = {
     "gds.": "only a part of GDS is available; CALL gds.list() lists it",
     "genai.": "compute embeddings in the application, and pass them as parameters",
     "ai.": "Cypher 25's ai.* is not supported: call the model from the application",
+    "debug.": _NO_DEBUGGER,
+    "abac.": "Cypher 25's attribute rules are not supported: grant roles to users",
+    "dbms.setConfigValue": "settings cannot change at run time: set them and restart the server",
     "graph.": "there are no composite databases",
     "dbms.security.": "write a command, such as CREATE USER, ALTER USER or SHOW USERS",
     "dbms.setDefaultDatabase": "write ALTER USER … SET HOME DATABASE for each user",

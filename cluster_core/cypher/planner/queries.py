@@ -501,8 +501,10 @@ def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder, demand: Deman
         assert size is not None
         concurrency = optional_evaluator(batching.concurrency, builder)
         retry = optional_evaluator(batching.retry_s, builder)
-        stage = partial(InTransactions, application, batching, size, concurrency, retry)
-        builder.add("InTransactions", "", stage)
+        keys = [evaluator_of(key, builder) for key in batching.disjoint_keys]
+        stage = partial(InTransactions, application, batching, size, concurrency, retry, keys)
+        details = builder.statement.formatter.all_of(batching.disjoint_keys)
+        builder.add("InTransactions", details and f"DISJOINT BY ({details})", stage)
 
 
 def _choice(

@@ -62,6 +62,8 @@ def add(left: Datum, right: Datum) -> Datum:
         left, right = text_of(left), text_of(right)
         require_room((len(left) + len(right)) * max(character_bytes(left), character_bytes(right)))
         return left + right
+    if type(left) is dict and type(right) is dict:
+        return bounded(left | right)
     if type(right) is Duration and isinstance(left, Temporal):
         return _temporal(shifted, left, right)
     if type(left) is Duration and isinstance(right, Temporal):

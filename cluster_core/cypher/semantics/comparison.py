@@ -32,6 +32,7 @@ from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = [
     "BY_OPERATOR",
+    "CHRONOLOGICAL",
     "Members",
     "equal",
     "equivalence_key",
@@ -164,6 +165,32 @@ BY_OPERATOR: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
     "<=": less_or_equal,
     ">": greater,
     ">=": greater_or_equal,
+}
+
+
+def _chronological(
+    holds: Callable[[Any, Any], bool], key: Callable[[Datum], object], *, otherwise: bool | None
+) -> Callable[[Datum, Datum], bool | None]:
+    """``otherwise`` is the result for all but two instants of one type."""
+
+    def compare(left: Datum, right: Datum) -> bool | None:
+        if type(left) is type(right) and type(left) in _INSTANTS:
+            return holds(key(left), key(right))
+        return None if left is None or right is None else otherwise
+
+    return compare
+
+
+def _instant(value: Datum) -> object:
+    """Return the sort key without the offset and the zone, which only break ties."""
+    return value.order()[0] if type(value) in (Time, DateTime) else value.order()
+
+
+CHRONOLOGICAL: Final = {
+    "IS BEFORE": _chronological(operator.lt, _instant, otherwise=None),
+    "IS AFTER": _chronological(operator.gt, _instant, otherwise=None),
+    "IS SAME INSTANT": _chronological(operator.eq, _instant, otherwise=False),
+    "IS SAME REPRESENTATION": _chronological(operator.eq, lambda it: it, otherwise=False),
 }
 
 

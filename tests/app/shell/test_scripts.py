@@ -58,3 +58,10 @@ def test_a_command_that_ends_a_transaction_also_ends_the_statement_before_it():
     script = "CREATE (n\n:commit\n)\n:commit\nRETURN 1 // done\n:rollback;"
     texts = [statement.text for statement in statements_in(script)]
     assert texts == ["CREATE (n\n:commit\n)", ":commit", "RETURN 1 // done", ":rollback"]
+
+
+def test_a_semicolon_within_an_interpolated_string_ends_nothing():
+    first = """RETURN s'a;{split(x, ';')[0]};{s"{ {k: "};"}.k }"}\\{;'"""
+    assert [it.text for it in statements_in(f"{first}; RETURN 2")] == [first, "RETURN 2"]
+    assert not is_open(f"{first};")
+    assert all(is_open(first[:end]) for end in range(1, len(first)))

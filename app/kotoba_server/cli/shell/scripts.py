@@ -7,15 +7,19 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from cluster_core.cypher.interpolation import pieces_of
+
 __all__ = ["Statement", "is_open", "statements_in"]
 
 _TOKEN: Final = re.compile(
     r"""(?P<blank>\s+|//[^\n]*|/\*.*?\*/)
     | (?P<quoted>'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+"|`[^`]*`)
+    | (?P<interpolated>[sS](?=['"]))
     | (?P<unclosed>['"`].*|/\*.*)
     | \w+ | .""",
     re.VERBOSE | re.DOTALL,
 )
+_QUOTE: Final = re.compile("['\"]")
 _TEXT_PARAMETER: Final = re.compile(r""":param[ \t]+[^\s=:{`]+[ \t]*=(?!>|[ \t]*[\[{"]).*""")
 """``:param name=text``, in which quotes and slashes have no meaning."""
 _BARE_COMMAND: Final = re.compile(r"(?im)(begin|commit|rollback|schema await)[ \t;\r]*$")
@@ -66,9 +70,22 @@ def _spans(script: str) -> Iterator[_Span]:
         position = span.end
 
 
+def _tokens(script: str, position: int) -> Iterator[re.Match[str]]:
+    """Yield the tokens. Of an interpolated string, those are its prefix and its last quote."""
+    while token := _TOKEN.match(script, position):
+        yield token
+        position = token.end()
+        if token.lastgroup == "interpolated":
+            *_, last = pieces_of(script, position)
+            if not (quote := _QUOTE.match(script, last.closing)):
+                return
+            yield quote
+            position = quote.end()
+
+
 def _statement(script: str, start: int) -> _Span:
     depth = 0
-    for token in _TOKEN.finditer(script, start):
+    for token in _tokens(script, start):
         if token[0] == ";":
             return _Span(script[start : token.start()], start, token.end())
         depth += _DEPTHS.get(token[0], 0)
@@ -87,7 +104,7 @@ def _command(script: str, start: int) -> _Span | None:
     if script[start] != ":":
         return None
     depth, end = 0, start
-    for token in _TOKEN.finditer(script, start):
+    for token in _tokens(script, start):
         is_blank = token.lastgroup == "blank"
         if token[0] == ";" or (is_blank and depth <= 0 and "\n" in token[0]):
             return _Span(script[start:end], start, token.end())

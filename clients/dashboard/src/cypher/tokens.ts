@@ -42,6 +42,7 @@ const TOKEN = new RegExp(
   [
     /(?<comment>\/\/.*|\/\*[^]*?(?:\*\/|$))/u,
     /(?<string>'[^'\\]*(?:\\[^][^'\\]*)*'?|"[^"\\]*(?:\\[^][^"\\]*)*"?)/u,
+    /(?<interpolated>[sS]['"])/u,
     /(?<parameter>\$(?:(?:`[^`]*`?)+|[\p{L}\p{N}_]+))/u,
     /(?<number>\d\w*(?:\.\d\w*)?)/u,
     /(?<variable>(?:`[^`]*`?)+|[\p{L}_][\p{L}\p{N}_]*)/u,
@@ -54,12 +55,35 @@ const TOKEN = new RegExp(
 const KINDS = ["comment", "string", "parameter", "number", "variable"] as const;
 
 export function tokensOf(text: string): Token[] {
-  const tokens = Array.from(text.matchAll(TOKEN), (found): Token => {
-    const kind = KINDS.find((one) => found.groups?.[one] !== undefined) ?? "symbol";
-    return { kind, text: found[0], from: found.index, to: found.index + found[0].length };
-  });
+  const tokens: Token[] = [];
+  /** For each open brace, the quote of its interpolated string if it begins a placeholder. */
+  const braces: (string | undefined)[] = [];
+  const add = (kind: Kind, from: number, to: number): void => {
+    tokens.push({ kind, text: text.slice(from, to), from, to });
+  };
+  TOKEN.lastIndex = 0;
+  for (let found = TOKEN.exec(text); found; found = TOKEN.exec(text)) {
+    const groups = found.groups;
+    const quote = found[0] === "}" ? braces.pop() : groups?.["interpolated"]?.at(-1);
+    if (found[0] === "{") braces.push(undefined);
+    if (quote) {
+      const end = endOfPiece(text, TOKEN.lastIndex, quote);
+      if (text[end] === "{") braces.push(quote);
+      TOKEN.lastIndex = Math.min(end + 1, text.length);
+    }
+    const kind = quote ? "string" : KINDS.find((one) => groups?.[one] !== undefined);
+    add(kind ?? "symbol", found.index, TOKEN.lastIndex);
+  }
   classifyNames(tokens.filter(({ kind }) => kind !== "comment"));
   return tokens;
+}
+
+/** Returns where the text of an interpolated string ends, at its quote or at a placeholder. */
+function endOfPiece(text: string, from: number, quote: string): number {
+  let at = from;
+  while (at < text.length && text[at] !== quote && text[at] !== "{")
+    at += text[at] === "\\" ? 2 : 1;
+  return at;
 }
 
 /** Returns the change in bracket depth at this token. */
@@ -103,6 +127,7 @@ function kindOfName(tokens: readonly Token[], i: number, bracket: number): Kind 
   if ((before === ":" && !startsEntry(i - 2)) || (/^[|&]$/.test(before) && isLabel(subject)))
     return textAt(bracket) === "[" && textAt(bracket - 1) === "-" ? "type" : "label";
   if (startsEntry(i) && (after === ":" || isLabel(tokens[bracket - 1]))) return "property";
+  if (before === "@") return "function";
   if (before === ".") return after === "(" ? "function" : "property";
   const name = textAt(i);
   if (after !== "." && (KEYWORDS.includes(name.toUpperCase()) || UPPERCASE_KEYWORDS.includes(name)))

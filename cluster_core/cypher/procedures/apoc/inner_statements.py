@@ -92,7 +92,7 @@ def with_variables(call: Invocation, text: str | None, parameters: Datum) -> str
     assert text is not None
     begin = 0
     if parameters and text.lstrip()[:6].upper() == "CYPHER":
-        names = (token for token in tokens_in(call, text)[1:] if token.is_name)
+        names = (token for token in tokens_in(call, text)[1:] if token.is_name or token.key == "@")
         begin = next((name.start for name in names if not _is_option(text, name)), 0)
     return text[:begin] + prefixed(binding("$", sorted(parameters or ())), text[begin:])
 

@@ -11,9 +11,10 @@ from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Labels
 from cluster_core.cypher.regex import matching
 from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
-from cluster_core.cypher.semantics import comparison, normal_forms, operators
+from cluster_core.cypher.semantics import comparison, constructors, normal_forms, operators
 from cluster_core.cypher.semantics.dynamic_labels import label_names
 from cluster_core.cypher.semantics.ids import refuse_numbers
+from cluster_core.cypher.semantics.stringification import require_scalar
 from cluster_core.cypher.values import Datum, Element, Node, Relationship, kind_of
 from cluster_core.graph.model.temporal import Duration
 
@@ -27,13 +28,6 @@ ERROR_WORK: Final = 20
 _LIST_END: Final = 2**63 - 1
 _HASHED: Final = frozenset((int, str, Node, Relationship))
 
-
-def _concatenate(left: Datum, right: Datum) -> Datum:
-    if left is None or right is None or (type(left) is type(right) and type(left) in (str, list)):
-        return operators.add(left, right)
-    raise type_error(f"|| joins two strings or two lists, not {kind_of(left)} and {kind_of(right)}")
-
-
 _BINARY: Final = comparison.BY_OPERATOR | {
     "+": operators.add,
     "-": operators.subtract,
@@ -41,7 +35,8 @@ _BINARY: Final = comparison.BY_OPERATOR | {
     "/": operators.divide,
     "%": operators.modulo,
     "^": operators.power,
-    "||": _concatenate,
+    "||": constructors.concatenate,
+    **comparison.CHRONOLOGICAL,
     "STARTS WITH": operators.starts_with,
     "ENDS WITH": operators.ends_with,
     "CONTAINS": operators.contains,
@@ -52,6 +47,9 @@ _UNARY: Final[dict[str, Callable[[Datum], Datum]]] = {
     "NOT": operators.not_,
     "IS NULL": lambda value: value is None,
     "IS NOT NULL": lambda value: value is not None,
+    "PATH": constructors.path_of,
+    "MAP": constructors.map_of_pairs,
+    "SCALAR": require_scalar,
 }
 
 

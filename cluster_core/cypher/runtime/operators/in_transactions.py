@@ -6,32 +6,45 @@ observe the graph through it; other rows are held until the last batch has ended
 
 Concurrent batches form a sliding window that advances when its oldest batch ends. That keeps the
 rows in order, and a batch that loses every conflict eventually runs alone.
+
+With ``DISJOINT BY``, a batch waits in the window until each earlier one that shares a key with it
+has ended, retries included. Later batches may start before it, and the oldest never waits.
 """
 
 import asyncio
 from collections import deque
+from collections.abc import Hashable
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Batching
-from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.errors import CypherError, argument_error
 from cluster_core.cypher.runtime.context import ExecutionContext, Rows, elements_in
 from cluster_core.cypher.runtime.expressions.evaluators import Evaluator
 from cluster_core.cypher.runtime.operators.calls import Application, ApplyWrites
 from cluster_core.cypher.runtime.operators.rows import Amount
 from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, batched
+from cluster_core.cypher.semantics.comparison import equivalence_keys
 from cluster_core.cypher.store import BatchOutcome, Store
 from cluster_core.cypher.values import Datum
 
 __all__ = ["InTransactions", "adopted"]
 
 
-class _Started(NamedTuple):
+@dataclass(slots=True)
+class _Batch:
     input: BlockingStage
-    outcome: asyncio.Future[BatchOutcome] | None
-    """None if the batch is skipped after an error."""
+    keys: set[Hashable] = field(default_factory=set)
+    """The values of all expressions of ``DISJOINT BY``."""
+    blockers: list[_Batch] | None = None
+    """While it waits in the window, the earlier batches that share a key with it."""
+    outcome: asyncio.Future[BatchOutcome] | None = None
+    """None until it starts, and if it is skipped after an error."""
+
+    @property
+    def has_ended(self) -> bool:
+        return self.blockers is None and (self.outcome is None or self.outcome.done())
 
     @property
     def has_failed(self) -> bool:
@@ -48,35 +61,35 @@ class InTransactions(BlockingStage):
     size: Amount
     concurrency: Evaluator | None
     retry: Evaluator | None
+    keys: list[Evaluator]
     _retry_s: float = 0.0
     _bounds: tuple[int, int] | None = None
-    _window: deque[_Started] = field(default_factory=deque)
+    _window: deque[_Batch] = field(default_factory=deque)
     _has_failed: bool = False
 
     def __post_init__(self) -> None:
-        self._input = self._new_buffer()
+        self._next = self._new_batch()
 
-    def _new_buffer(self) -> BlockingStage:
-        """Return a buffer for one batch, which accounts for its memory until it is released."""
-        return BlockingStage(run=self.run, seed=self.seed)
+    def _new_batch(self) -> _Batch:
+        """Return an empty batch. Its input accounts for its memory until it is released."""
+        return _Batch(BlockingStage(run=self.run, seed=self.seed))
 
     async def feed(self, rows: Rows) -> Batches:
         size, concurrency = await self._evaluate_bounds()
         while rows:
-            room = size - len(self._input.rows)
+            room = size - len(self._next.input.rows)
             some, rows = rows[:room], rows[room:]
-            await self._input.count(some)
-            self._input.rows += some
+            await self._add(some)
             if len(some) == room:
-                self._start()
+                self._enqueue()
             if len(self._window) == concurrency:
                 for batch in batched(await self._end_oldest()):
                     yield batch
 
     async def finish(self) -> Batches:
         await self._evaluate_bounds()  # invalid ones fail without input too
-        if self._input.rows:
-            self._start()
+        if self._next.input.rows:
+            self._enqueue()
         while self._window:
             for batch in batched(await self._end_oldest()):
                 yield batch
@@ -101,14 +114,43 @@ class InTransactions(BlockingStage):
             self._bounds = size, max(1, min(wanted, most) if wanted > 0 else most + wanted)
         return self._bounds
 
-    def _start(self) -> None:
-        full, self._input = self._input, self._new_buffer()
+    async def _add(self, rows: Rows) -> None:
+        batch = self._next
+        await batch.input.count(rows)
+        batch.input.rows += rows
+        for key in self.keys:
+            evaluate = key.outcomes if self.batching.infers_keys else key.column
+            values = [
+                it for it in await evaluate(self.run, rows) if not isinstance(it, CypherError)
+            ]
+            await batch.input.count([[value] for value in values])
+            batch.keys.update(equivalence_keys(values))
+
+    def _enqueue(self) -> None:
+        full, self._next = self._next, self._new_batch()
+        full.blockers = [it for it in self._window if not it.keys.isdisjoint(full.keys)]
+        self._window.append(full)
+        self._start_unblocked()
+
+    def _start_unblocked(self) -> None:
         self._has_failed |= any(one.has_failed for one in self._window)
-        outcome = None
-        if not self._has_failed or self.batching.on_error == "CONTINUE":
-            work = partial(self._apply, full.rows)
-            outcome = self.run.store.start_batch(work, len(full.rows), self._retry_s)
-        self._window.append(_Started(full, outcome))
+        for batch in self._window:
+            if batch.blockers is not None and all(it.has_ended for it in batch.blockers):
+                batch.blockers = None
+                if not self._has_failed or self.batching.on_error == "CONTINUE":
+                    rows = batch.input.rows
+                    work = partial(self._apply, rows)
+                    batch.outcome = self.run.store.start_batch(work, len(rows), self._retry_s)
+
+    async def _outcome_of_oldest(self) -> BatchOutcome:
+        """Wait for the oldest batch, and meanwhile start those whose blockers end."""
+        oldest = self._window[0]
+        self._start_unblocked()
+        while not oldest.has_ended and any(it.blockers for it in self._window):
+            running = [it.outcome for it in self._window if it.outcome and not it.has_ended]
+            await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+            self._start_unblocked()
+        return BatchOutcome() if oldest.outcome is None else await oldest.outcome
 
     async def _apply(self, rows: Rows, store: Store) -> Rows:
         with closing(self.run.fork(store)) as run:
@@ -120,8 +162,8 @@ class InTransactions(BlockingStage):
 
     async def _end_oldest(self) -> Rows:
         """Wait for the oldest batch, and return its output unless that is held back."""
+        outcome = await self._outcome_of_oldest()
         started = self._window.popleft()
-        outcome = BatchOutcome() if started.outcome is None else await started.outcome
         started.input.release()
         if outcome.error is not None:
             if self.batching.on_error == "FAIL" or not outcome.is_recoverable:

@@ -20,7 +20,7 @@ REFUSED = [
     ("MATCH p = (a) RETURN COUNT { »p = (a)-->() }", "VariableAlreadyBound"),
     ("MATCH (a) MERGE (»a:L)-[:T]->()", "VariableAlreadyBound"),
     ("MATCH ()-[r]->(»r) RETURN r", "VariableTypeConflict"),
-    ("MATCH ()-[r]->(), ()-[»r]->() RETURN r", "RelationshipUniquenessViolation"),
+    ("CYPHER 5 MATCH ()-[r]->(), ()-[»r]->() RETURN r", "RelationshipUniquenessViolation"),
     ("MATCH (a) RETURN »a.x + count(*)", "AmbiguousAggregationExpression"),
     ("RETURN [x IN [1] | »sum(x)]", "InvalidAggregation"),
     ("RETURN max(»min(1))", "NestedAggregation"),

@@ -47,6 +47,7 @@ MARKED = {
         "MATCH (n) CALL { MATCH (§n) RETURN 1 AS x UNION WITH n RETURN 2 AS x } RETURN x",
         "MATCH (n) CALL { CALL { UNWIND [1] AS §n RETURN 1 AS y } RETURN y } RETURN y",
     ],
+    "RepeatedRelationshipReference": ["EXPLAIN MATCH (a)-[r]->(b)-[§r]->(c) RETURN a"],
     "RedundantOptionalSubquery": ["EXPLAIN MATCH (n) §OPTIONAL CALL (n) { SET n.x = 1 } RETURN 1"],
     "RedundantOptionalProcedure": ["§OPTIONAL CALL db.awaitIndexes()"],
     "": [

@@ -161,13 +161,14 @@ async def test_mistakes_and_missing_features_are_named(node):
         f"MATCH (e) {NEAR} [1] LIMIT 1) RETURN e": "not a node or a relationship of this MATCH",
         "RETURN ai.text.embed('a', 'b')": "ai.* is not supported",
         "CALL apoc.trigger.list()": "triggers are not supported",
-        "RETURN s'{1}'": "string interpolation is not supported",
+        "CYPHER debugSession=attach RETURN 1": "debugger is not supported",
+        "CALL debug.help()": "debugger is not supported",
+        "RETURN abac.native.user_tags()": "attribute rules are not supported",
         "SHOW CURRENT GRAPH TYPE": "graph types are not supported",
         "ALTER CURRENT GRAPH TYPE SET {}": "graph types are not supported",
         "CREATE DATABASE shop DEFAULT LANGUAGE CYPHER 25": "DEFAULT LANGUAGE is not supported",
         "ALTER DATABASE neo4j SET DEFAULT LANGUAGE CYPHER 25": "DEFAULT LANGUAGE is not supported",
         "SHOW AUTH RULES": "authorization rules are not supported",
-        "CALL () { CREATE () } IN CONCURRENT TRANSACTIONS DISJOINT BY AUTO": "DISJOINT BY is not",
     }.items():
         with pytest.raises(CypherError) as raised:
             await rows_of(node, text, zero=0)
