@@ -69,7 +69,7 @@ def precedence(expression: Expression) -> int:
             return _SIGN
         case expressions.Constant(int() | float() as number) if number < 0:
             return _SIGN
-        case expressions.Unary("PATH" | "MAP" | "SCALAR"):
+        case expressions.Unary() if expressions.checks_operand(expression):
             pass
         case expressions.Unary() | expressions.IsTyped() | expressions.IsNormalized():
             return _PREDICATE

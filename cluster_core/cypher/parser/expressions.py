@@ -228,6 +228,11 @@ class Unary(Expression):
     operand: Expression
 
 
+def checks_operand(expression: Expression) -> bool:
+    """Return True for the unary operators that can fail for an operand of any static type."""
+    return isinstance(expression, Unary) and expression.operator in ("PATH", "MAP", "SCALAR")
+
+
 @dataclass(slots=True)
 class IsTyped(Expression):
     """``operand IS :: type``"""

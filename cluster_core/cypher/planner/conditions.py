@@ -30,6 +30,7 @@ _OPERATORS: Final[dict[str, Operator]] = {
     "ENDS WITH": "contains",  # a superset: the store's `contains` is always checked again
 }
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+_IMPLIED: Final = {"IS BEFORE": "<", "IS AFTER": ">", "IS SAME REPRESENTATION": "="}
 _JOINED_LISTS_MAX: Final = 16
 """The lists of one ``OR`` that are concatenated. Each makes the expression one level deeper."""
 _BRANCHES_MAX: Final = 16
@@ -84,7 +85,7 @@ def _needs_types(part: Expression) -> bool:
 def _is_infallible(part: Expression) -> bool:
     if isinstance(part, expressions.Binary):
         return part.operator in _OPERATORS or part.operator == "<>"
-    return isinstance(part, _INFALLIBLE)
+    return isinstance(part, _INFALLIBLE) and not expressions.checks_operand(part)
 
 
 class Compared(NamedTuple):
@@ -155,6 +156,8 @@ class Pattern:
                 self.post_filters.add(self.add(expression))
             elif not self._moved_into_link(expression):
                 self.add(expression)
+                if (implied := _implied_comparison(expression)) is not None:
+                    self.add(implied)
         linked = {end for link in self.links for end in (link.left, link.right)}
         for node in graph.nodes:
             if node not in graph.declares and node not in linked:  # it may be null
@@ -323,6 +326,16 @@ class Pattern:
 
 def _accepts_cid(comparison: expressions.Binary) -> bool:
     return isinstance(comparison, IdComparison) and not id_test(comparison).is_alias
+
+
+def _implied_comparison(test: Expression) -> Expression | None:
+    """Return a comparison that an index can serve, and that holds if a chronological one does."""
+    match test:
+        case expressions.Binary(operator, left, right) if operator in _IMPLIED:
+            has_subquery = any(isinstance(part, Nested) for part in test.walk())
+            if not (has_subquery or is_random(test) or has_guard(test)):
+                return expressions.Binary(_IMPLIED[operator], left, right, start=test.start)
+    return None
 
 
 def _readings(comparison: expressions.Binary) -> Iterator[tuple[str, Expression, Expression]]:

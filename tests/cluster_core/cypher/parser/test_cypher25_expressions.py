@@ -12,7 +12,7 @@ from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.cypher.parser.literals import Literals
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.errors import TooLarge
-from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
 on_one_loop = pytest.mark.asyncio(loop_scope="module")
@@ -157,6 +157,31 @@ async def test_statements_that_share_a_plan_keep_their_own_texts(node):
 async def test_a_merged_map_sets_properties(node):
     text = "CREATE (n) SET n = $a + {k: v IN $a | k + 2: v} WITH n, n {.*} AS m DELETE n RETURN m"
     assert await value_of(node, text, a={"a": 1}) == {"a": 1, "a2": 1}
+
+
+async def test_a_chronological_comparison_has_the_access_path_of_a_plain_one():
+    async with single_node(ClusterConfig(partition_count=2, storage=STORAGES["store"])) as node:
+        await rows_of(node, "CREATE INDEX starts FOR (e:E) ON (e.at)")
+        times = "[time('09:00Z'), time('10:00Z'), time('11:00+01:00'), time('11:00Z'), 1]"
+        await rows_of(
+            node, f"UNWIND range(0, 199) AS i CREATE (:E {{i: i % 5, at: {times}[i % 5]}})"
+        )
+        text = "MATCH (e:E) WHERE e.at {} time('11:00+01:00') RETURN DISTINCT e.i"
+        for test, plain, expected in (
+            ("IS BEFORE", "<", 0),
+            ("IS AFTER", ">", 3),
+            ("IS SAME REPRESENTATION", "=", 2),
+        ):
+            assert await rows_of(node, text.format(test)) == [[expected]]
+            own, other = [await plan_of(node, f"EXPLAIN {text.format(it)}") for it in (test, plain)]
+            assert (own[0].name, own[0].details) == (other[0].name, other[0].details)
+
+
+@on_one_loop
+async def test_a_path_is_built_only_for_the_rows_that_reach_it(node):
+    text = """MATCH (a), (b), ()-[t:T]->() WITH * WHERE startNode(t).i + 0 = a.i AND b:B
+        WITH * WHERE PATH [a, t, b] IS NOT NULL RETURN a.i, b.i"""
+    assert await rows_of(node, text) == [[1, 2]]
 
 
 @on_one_loop

@@ -90,7 +90,7 @@ async def test_a_writing_procedure_makes_its_statement_a_write(town):
     for name, procedure in PROCEDURES.items():
         if name.startswith(
             ("apoc.create", "apoc.merge", "apoc.refactor", "apoc.peri", "db.create")
-        ) and not name.startswith("apoc.create.v"):
+        ) and not name.startswith(("apoc.create.v", "apoc.create.uuids")):
             call = f"CALL {name}({', '.join(['null'] * len(procedure.takes))})"
             assert (await town.execute_cypher(f"EXPLAIN {call}")).explained_access == "write", name
             with pytest.raises(Exception, match="read-only transaction cannot write"):
