@@ -46,12 +46,18 @@ _LOSES_PATHS: Final = re.compile(
 repetition.
 """
 _SEARCH: Final = (
-    "«¦UNWIND [1, 2] AS t ¦MATCH (d {id: 3}) »«OPTIONAL ¦¦»MATCH (d«¦:Memo¦ {tenant: 1}»)«¦¦-->()» "
     "SEARCH d IN (VECTOR INDEX near FOR [1.0, «0.0¦0.51¦-3.0»]«¦ WHERE «d.tenant «=¦<¦>=» «1¦2.0¦"
     "'a'¦null»¦d.tenant IN [0, 'a']¦d.tenant IS «NOT ¦»NULL¦0 < d.tenant <= 2¦«NOT ¦»d.open»«¦ AND "
-    "d.day «>¦<=¦=» date('2020-01-05')»» LIMIT «1¦3¦20») SCORE AS score«¦ WHERE score > 0.7» "
+    "d.day «>¦<=¦=» date('2020-01-05')»» LIMIT @) SCORE AS score«¦ WHERE score > 0.7» "
     "RETURN d.id, round(score, 3) AS score"
 )
+_SEARCHED: Final = (
+    ("«¦UNWIND [1, 2] AS t »«OPTIONAL ¦¦»MATCH (d)", "«1¦3¦20»"),
+    ("«¦MATCH (d {id: 3}) »«OPTIONAL ¦¦»MATCH (d«¦:Memo¦ {tenant: 1}»)«¦¦-->()»", "20"),
+)
+"""Patterns and their limits. Before 2026.12, Neo4j applies a pattern after the search, so one that
+filters gets a limit that keeps every document.
+"""
 _DOCUMENTS: Final = Graph(
     (
         "UNWIND range(0, 11) AS i CREATE (d:$(['Doc', 'Memo'][i % 2]) {id: i, open: i % 3 = 0, "
@@ -71,7 +77,9 @@ def cases(chance: random.Random) -> Iterator[Case]:
 
 def searches(chance: random.Random) -> Iterator[Case]:
     for _ in range(500):
-        yield Case((Statement(f"CYPHER 25 {chosen(chance, _SEARCH)}"),), _DOCUMENTS)
+        pattern, limit = chance.choice(_SEARCHED)
+        text = chosen(chance, f"CYPHER 25 {pattern} {_SEARCH.replace('@', limit)}")
+        yield Case((Statement(text),), _DOCUMENTS)
 
 
 class _NewerWriter(Writer):
