@@ -87,6 +87,8 @@ class StatementInfo:
     mistakes: list[Mistake] = field(default_factory=list)
     """Those that only the scopes, signatures and plan show. ``review.py`` reports them."""
     depth: int = 0
+    search_depth: int = 0
+    """The clauses with ``SEARCH`` that are being bound."""
     reads_files: bool = False
     csv_slots: Mapping[str, int] = field(default_factory=dict)
     """The slots of ``linenumber()`` and ``file()`` for the clause that is being bound."""

@@ -10,6 +10,7 @@ A condition on the score is left to the last clause. A lone node needs no second
 """
 
 from dataclasses import replace
+from typing import Final
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.bound_tree import Graph, Nested
@@ -36,15 +37,23 @@ from cluster_core.cypher.store import Of
 
 __all__ = ["bind_search"]
 
+_DEPTH_MAX: Final = 2
+"""Each level triples the size of the plan."""
+
 
 def bind_search(match: tree.Match, search: tree.Search, scope: Scope) -> list[bound_tree.Clause]:
     """Bind the clause, and add its variables to ``scope``."""
-    inner = scope.inner()
+    info, inner = scope.info, scope.inner()
+    if info.search_depth == _DEPTH_MAX:
+        message = f"at most {_DEPTH_MAX} clauses with SEARCH can be nested in each other"
+        raise syntax_error("UnsupportedFeature", message, search.start)
+    info.search_depth += 1
     clauses = _SearchBinder(match, search, inner).clauses()
+    info.search_depth -= 1
     if not match.optional:
         scope.own |= inner.own
         return clauses
-    query = united([(clauses, inner.own)], tree.Query([[match]]), scope.info, writes=False)
+    query = united([(clauses, inner.own)], tree.Query([[match]]), info, writes=False)
     scope.own |= query.columns
     return [bound_tree.CallSubquery(query, True, None)]
 

@@ -265,6 +265,18 @@ async def test_a_label_that_the_index_implies_is_not_scanned(node, pattern):
     assert (result.rows, result.scanned) == (expected.rows, expected.scanned)
 
 
+async def test_a_condition_may_have_a_search_of_its_own_but_not_a_third(node):
+    def among(name, condition):
+        inside = f"{name} IN (VECTOR INDEX near FOR [0.5, 0.5] LIMIT 3)"
+        return f"MATCH ({name}:Doc) WHERE {condition} SEARCH {inside} RETURN {name}.k"
+
+    rare = among("y", "y:Rare")
+    twice = among("x", f"x.k IN COLLECT {{ {rare} }}")
+    assert await rows_of(node, twice) == await rows_of(node, rare)
+    with pytest.raises(CypherError, match="nested"):
+        await rows_of(node, among("z", f"z.k IN COLLECT {{ {twice} }}"))
+
+
 async def test_the_plan_shows_the_search_with_its_pattern(node):
     steps = await plan_of(node, f"EXPLAIN MATCH (:User {{i: 1}})-->(x) {NEAR} RETURN x.k")
     assert "FilteredSearch" in [step.name for step in steps]
