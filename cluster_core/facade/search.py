@@ -1,22 +1,35 @@
-"""Search API: queries a vector or full-text index through its Cypher procedure."""
+"""Search API: queries a vector or full-text index by a Cypher statement."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
+from cluster_core.common.cypher_names import backticked
 from cluster_core.common.reports.activity import ClientInfo
+from cluster_core.common.scheduling.time_slice import in_slices
 from cluster_core.common.types import Consistency, Timestamp
+from cluster_core.cypher.values import Datum
 from cluster_core.errors import InvalidRequest, NotFound
 from cluster_core.facade.base import invalid_argument
 from cluster_core.facade.cypher import CypherApi
+from cluster_core.graph.indexes.definitions import IndexDefinition
+from cluster_core.graph.model.entities import Edge, Entity
 from cluster_core.graph.model.vectors import VectorValue
 from cluster_core.scan.results import SearchHit, SearchResult
 
-__all__ = ["SearchApi"]
+__all__ = ["FILTER_LENGTH_MAX", "SearchApi"]
 
+FILTER_LENGTH_MAX: Final = 4_096
+"""A filter is parsed on the event loop. Long values belong in its parameters."""
+
+_INDEX, _QUERY, _LIMIT = "search index", "search query", "search limit"
+"""The names of the statement's own parameters."""
 _CALLS: Final = {
-    "vector": "CALL db.index.vector.query{}($index, $limit, $query)",
-    "fulltext": "CALL db.index.fulltext.query{}($index, $query, {{limit: $limit}})",
+    "vector": f"vector.query{{}}($`{_INDEX}`, $`{_LIMIT}`, $`{_QUERY}`)",
+    "fulltext": f"fulltext.query{{}}($`{_INDEX}`, $`{_QUERY}`, {{{{limit: $`{_LIMIT}`}}}})",
 }
+_HITS_PER_TURN: Final = 200
 
 
 class SearchApi(CypherApi):
@@ -30,6 +43,9 @@ class SearchApi(CypherApi):
         query: str | None = None,
         vector: Sequence[float] | VectorValue | None = None,
         limit: int = 10,
+        filter: str | None = None,
+        parameters: Mapping[str, Datum] | None = None,
+        include_vectors: bool = True,
         consistency: Consistency = "strong",
         as_of: Timestamp | None = None,
         session: Timestamp | None = None,
@@ -40,10 +56,14 @@ class SearchApi(CypherApi):
         """Return the best ``limit`` matches in the index with this name, best first.
 
         Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
-        (Lucene syntax) and ``vector``. The other arguments are as in :meth:`execute_cypher`.
+        (Lucene syntax) and ``vector``. ``filter`` is a Cypher condition on the variable ``hit``,
+        with ``parameters``; only the elements that meet it are searched. ``include_vectors=False``
+        leaves out ``VECTOR`` values and the properties that vector indexes cover. The other
+        arguments are as in :meth:`execute_cypher`.
+
         Raises NotFound if there is no such index, and TooLarge if the hits are too large.
         """
-        from cluster_core.cypher.errors import ProcedureCallFailed
+        from cluster_core.cypher.errors import CypherError
         from cluster_core.search.text import escape_query
 
         if vector is not None and not isinstance(vector, VectorValue):
@@ -56,10 +76,12 @@ class SearchApi(CypherApi):
             raise invalid_argument("limit", f"must be 1 to {self.config.limits.query_rows_max}")
         sought = fields[given[0]] if text is None else escape_query(text)
         kind = "fulltext" if vector is None else "vector"
+        definition = await self._search_index(index, kind, timeout_ms)
+        statement = _call(definition) if filter is None else _filtered(definition, index, filter)
         try:
             result = await self.execute_cypher(
-                await self._search_statement(index, kind, timeout_ms),
-                {"index": index, "limit": limit, "query": sought},
+                statement,
+                {**(parameters or {}), _INDEX: index, _LIMIT: limit, _QUERY: sought},
                 consistency=consistency,
                 as_of=as_of,
                 session=session,
@@ -67,18 +89,19 @@ class SearchApi(CypherApi):
                 timeout_ms=timeout_ms,
                 client=client,
             )
-        except ProcedureCallFailed as error:  # its position is in a statement that nobody wrote
-            mistake = {"where": given[0], "why": error.detail}
-            raise InvalidRequest(error.detail, errors=[mistake]) from None
+        except CypherError as error:  # its position is in a statement that nobody wrote
+            is_in_filter = filter is not None and (error.offset or 0) > statement.index("\n")
+            raise _mistake("filter" if is_in_filter else given[0], error.detail) from None
+        hits = [SearchHit(element.record, score) for element, score in result.rows]
         return SearchResult(
-            hits=[SearchHit(element.record, score) for element, score in result.rows],
+            hits=hits if include_vectors else await self._without_vectors(hits),
             truncated=False,
             timestamp=result.timestamp,
             session=result.session,
             consistency=result.consistency,
         )
 
-    async def _search_statement(self, name: str, kind: str, timeout_ms: int | None) -> str:
+    async def _search_index(self, name: str, kind: str, timeout_ms: int | None) -> IndexDefinition:
         deadline = min(self._cypher_deadline(timeout_ms), self._deadline(None))
         found = await self.lifecycle.retry_read(
             deadline, lambda _: self._open.indexes.search_named(name, deadline)
@@ -87,4 +110,62 @@ class SearchApi(CypherApi):
             raise NotFound(
                 f"There is no {kind} index `{name:.256}`. SHOW {kind.upper()} INDEXES lists them."
             )
-        return _CALLS[kind].format("Relationships" if found.for_relationships else "Nodes")
+        return found
+
+    async def _without_vectors(self, hits: list[SearchHit]) -> list[SearchHit]:
+        indexes = [it for it in self._open.indexes.cache().searches.values() if it.kind == "vector"]
+        return [
+            SearchHit(_without_vectors(hit.entity, indexes), hit.score)
+            async for some in in_slices(hits, _HITS_PER_TURN)
+            for hit in some
+        ]
+
+
+def _without_vectors(entity: Entity, indexes: list[IndexDefinition]) -> Entity:
+    labels = {entity.label} if isinstance(entity, Edge) else set(entity.labels)
+    indexed = {
+        index.composite[0]
+        for index in indexes
+        if index.for_relationships == isinstance(entity, Edge)
+        and not labels.isdisjoint(_labels_of(index))
+    }
+    kept = {
+        key: value
+        for key, value in entity.properties.items()
+        if key not in indexed and type(value) is not VectorValue
+    }
+    return replace(entity, properties=kept)
+
+
+def _labels_of(index: IndexDefinition) -> Sequence[str]:
+    assert index.search is not None
+    return index.search.labels
+
+
+def _call(index: IndexDefinition) -> str:
+    noun = "Relationships" if index.for_relationships else "Nodes"
+    return f"CALL db.index.{_CALLS[index.kind].format(noun)}"
+
+
+def _filtered(index: IndexDefinition, name: str, condition: str) -> str:
+    """The condition must be one expression, so that it cannot add a clause."""
+    from cluster_core.cypher.errors import CypherError
+    from cluster_core.cypher.parser.parser import parse_expression
+
+    if len(condition) > FILTER_LENGTH_MAX:
+        raise invalid_argument("filter", f"must have at most {FILTER_LENGTH_MAX} characters")
+    try:
+        parse_expression(condition)
+    except CypherError as error:
+        raise _mistake("filter", error.detail) from None
+    hit = f"hit:{'|'.join(map(backticked, _labels_of(index)))}"
+    pattern = f"()-[{hit}]->()" if index.for_relationships else f"({hit})"
+    inside = f"{index.kind.upper()} INDEX {backticked(name)} FOR $`{_QUERY}` LIMIT $`{_LIMIT}`"
+    return (
+        f"MATCH {pattern} SEARCH hit IN ({inside}) SCORE AS score\n"
+        f"WHERE {condition}\nRETURN hit, score"
+    )
+
+
+def _mistake(argument: str, detail: str) -> InvalidRequest:
+    return InvalidRequest(detail, errors=[{"where": argument, "why": detail}])

@@ -48,6 +48,39 @@ async def test_a_reader_searches_nodes_and_edges_by_text_query_and_vector(server
         assert texts(await db.search("notes", "moon")) == ["moon and tide"]
 
 
+async def test_a_filter_chooses_what_is_searched_and_vectors_can_be_left_out(server):
+    cluster, address = server
+    await cluster.execute_cypher("MATCH (n:Note) SET n.w = vector([1], 1, INTEGER), n.list = [1.0]")
+    cited = {"filter": "EXISTS { ({text: $by})-->(hit) }", "parameters": {"by": "moon and tide"}}
+    async with AsyncClient(address, api_key=READER) as db:
+        assert texts(await db.search("near", vector=[1, 0], limit=1, **cited)) == ["moon"]
+        long = "size(hit.text) > 4 // a comment"
+        assert texts(await db.search("notes", "moon", limit=1, filter=long)) == ["moon and tide"]
+        assert texts(await db.search("notes", "moon", filter="score > 99")) == []
+        (hit,) = await db.search("notes", "tide", include_vectors=False)
+        assert hit.entity.properties == {"text": "moon and tide", "list": [1.0]}
+        ends = "endNode(hit).text = 'moon'"
+        (hit,) = await db.search("along", vector=[1, 1], filter=ends, include_vectors=False)
+        assert hit.entity.properties == {"text": "see the bridge"}
+
+
+async def test_a_bad_filtered_search_names_its_wrong_argument(server):
+    mistakes = [
+        ("moon", "true DETACH DELETE hit", "filter"),
+        ("moon", "true RETURN 1 AS hit, 1 AS score UNION MATCH (hit) WITH *, 1 AS score", "filter"),
+        ("moon", "node.text = 'a'", "filter"),
+        ("moon", "hit.text = $absent", "filter"),
+        ("moon", "1 / (size(hit.text) * 0) = 1", "filter"),
+        ("moon", " " * 5_000 + "true", "filter"),
+        ("(moon", "hit.text = 'a'", "query"),
+    ]
+    async with AsyncClient(server[1], api_key=READER) as db:
+        for query, condition, where in mistakes:
+            with pytest.raises(InvalidRequest) as raised:
+                await db.search("notes", query=query, filter=condition)
+            assert [it.where for it in raised.value.problem.errors] == [where], condition
+
+
 async def test_plain_text_is_never_query_syntax(server):
     cluster, _ = server
     for text in "moon -tide", "moon NOT tide", "moon AND tide", '"moon', "(moon", "x:y moon\\":

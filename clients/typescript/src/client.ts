@@ -62,7 +62,15 @@ const TIMEOUT_MS = 30_000;
 const RESULT_BYTES_MAX = 256 << 20;
 
 /** Plain words, in which nothing is an operator; a query in Lucene's syntax; or a vector. */
-export type Search = { readonly limit?: number } & (
+export type Search = {
+  readonly limit?: number;
+  /** A Cypher condition on the variable `hit`. Only the nodes or edges that meet it are searched. */
+  readonly filter?: string;
+  /** The values of the filter's `$name` parameters. */
+  readonly parameters?: Readonly<Record<string, unknown>>;
+  /** `false` leaves the vectors out of the hits. */
+  readonly includeVectors?: boolean;
+} & (
   | { readonly text: string; readonly query?: never; readonly vector?: never }
   | { readonly query: string; readonly text?: never; readonly vector?: never }
   | { readonly vector: ArrayLike<number>; readonly text?: never; readonly query?: never }
@@ -274,8 +282,14 @@ export class Client {
    * Throws `NotFound` if there is no such index, and `Truncated` if the hits exceed the size limit
    * of a result.
    */
-  async search(index: string, { vector, ...search }: Search): Promise<SearchHit[]> {
-    const body = { index, ...search, vector: vector && Array.from(vector), ...this.#reading };
+  async search(index: string, { vector, includeVectors, ...search }: Search): Promise<SearchHit[]> {
+    const body = {
+      index,
+      ...search,
+      vector: vector && Array.from(vector),
+      include_vectors: includeVectors,
+      ...this.#reading,
+    };
     const { hits, truncated } = (await this.#ask({
       method: "POST",
       path: "/v1/search",

@@ -184,7 +184,8 @@ export interface paths {
          * Search a vector or full-text index
          * @description Searches one snapshot, like the procedures `db.index.vector.query…` and
          *     `db.index.fulltext.query…`. Create the index with `CREATE VECTOR INDEX` or
-         *     `CREATE FULLTEXT INDEX`. Pass the input of your users as `text`, never as `query`.
+         *     `CREATE FULLTEXT INDEX`. Pass the input of your users as `text` or in `parameters`, never
+         *     as `query` or `filter`.
          */
         post: operations["search"];
         delete?: never;
@@ -5841,6 +5842,24 @@ export interface components {
              * @default 10
              */
             limit?: number;
+            /**
+             * Filter
+             * @description A Cypher condition on the variable `hit`, of at most 4,096 characters. Only the nodes or edges that meet it are searched.
+             */
+            filter?: string;
+            /**
+             * Parameters
+             * @description The values of the `$name` parameters of `filter`.
+             */
+            parameters?: {
+                [key: string]: components["schemas"]["CypherValue"];
+            } | null;
+            /**
+             * Include Vectors
+             * @description If false, hits lack their `VECTOR` values and the properties that vector indexes cover.
+             * @default true
+             */
+            include_vectors?: boolean;
             /**
              * Consistency
              * @default strong

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable
 from itertools import chain, islice, repeat
 from operator import contains
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from starlette.types import Receive, Scope
@@ -22,6 +22,9 @@ from kotoba_server.gateway.parsing.json_checks import refuse_repeated_keys
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, DEPTH_MAX, CypherRequest
+
+if TYPE_CHECKING:
+    from kotoba_server.gateway.schemas.search import SearchRequest
 
 __all__ = ["parameters_in", "read_cypher_request"]
 
@@ -48,7 +51,9 @@ async def read_cypher_request(
     return request, body
 
 
-def parameters_in(request: CypherRequest, time_slice: TimeSlice) -> Awaitable[dict[str, Datum]]:
+def parameters_in(
+    request: CypherRequest | SearchRequest, time_slice: TimeSlice
+) -> Awaitable[dict[str, Datum]]:
     """Convert the parameters to Cypher values."""
     return _map(request.parameters or {}, "parameters", 0, time_slice)
 

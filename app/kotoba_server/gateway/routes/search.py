@@ -7,6 +7,7 @@ from fastapi import Body, Request, Response
 from kotoba_server.gateway.access import caller_of
 from kotoba_server.gateway.data_handlers import options_of
 from kotoba_server.gateway.entity_reads import is_explicitly_strong, reject_standby
+from kotoba_server.gateway.parsing.cypher_requests import parameters_in
 from kotoba_server.gateway.parsing.requests import headers_of, while_connected
 from kotoba_server.gateway.rendering.responses import search_response, to_fastapi
 from kotoba_server.gateway.routes.dependencies import RequestTimeSlice, ServedDatabase, Session
@@ -40,7 +41,8 @@ async def search(
 ) -> Response:
     """Searches one snapshot, like the procedures `db.index.vector.query…` and
     `db.index.fulltext.query…`. Create the index with `CREATE VECTOR INDEX` or
-    `CREATE FULLTEXT INDEX`. Pass the input of your users as `text`, never as `query`.
+    `CREATE FULLTEXT INDEX`. Pass the input of your users as `text` or in `parameters`, never
+    as `query` or `filter`.
     """
     limits = database.config.limits
     options = options_of(body, headers_of(request.scope), limits)
@@ -50,6 +52,9 @@ async def search(
         query=body.query,
         vector=body.vector,
         limit=body.limit,
+        filter=body.filter,
+        parameters=await parameters_in(body, time_slice),
+        include_vectors=body.include_vectors,
         consistency=body.consistency,
         as_of=options.as_of,
         session=options.session,

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 from pydantic import Field, FiniteFloat
 
 from cluster_core.common.types import Consistency
-from kotoba_server.gateway.schemas.cypher import TimeoutMs
+from kotoba_server.gateway.schemas.cypher import CypherValue, TimeoutMs
 from kotoba_server.gateway.schemas.entities import Entity
 from kotoba_server.gateway.schemas.queries import StalenessMs
 from kotoba_server.gateway.schemas.values import (
@@ -43,6 +43,24 @@ class SearchRequest(RequestModel):
         Field(ge=1, le=COUNT_MAX),
         between(1, LIMITS.query_rows_max, description="The maximum number of hits."),
     ] = 10
+    filter: Annotated[
+        Omissible[str],
+        Field(
+            description="A Cypher condition on the variable `hit`, of at most 4,096 characters. "
+            "Only the nodes or edges that meet it are searched."
+        ),
+    ] = None
+    parameters: Annotated[
+        dict[str, CypherValue] | None,
+        Field(description="The values of the `$name` parameters of `filter`."),
+    ] = None
+    include_vectors: Annotated[
+        bool,
+        Field(
+            description="If false, hits lack their `VECTOR` values and the properties that vector "
+            "indexes cover."
+        ),
+    ] = True
     consistency: Consistency = "strong"
     as_of: PastTimeText | None = None
     session: Annotated[
@@ -79,5 +97,15 @@ EXAMPLES: Final[dict[str, Example]] = {
     "vector": {
         "summary": "Find the nearest neighbours of a vector",
         "value": {"index": "embeddings", "vector": [0.9, 0.1, 0.0]},
+    },
+    "filter": {
+        "summary": "Search what one person wrote",
+        "value": {
+            "index": "embeddings",
+            "vector": [0.9, 0.1, 0.0],
+            "filter": "EXISTS { (:Person {name: $name})-[:WROTE]->(hit) }",
+            "parameters": {"name": "Alice"},
+            "include_vectors": False,
+        },
     },
 }

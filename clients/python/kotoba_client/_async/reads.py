@@ -9,6 +9,7 @@ from kotoba_client._async.base import AsyncBase, listed
 from kotoba_client._async.rows import ROWS_MAX, AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client.conditions import Condition, Where
 from kotoba_client.conversions import RowList
+from kotoba_client.cypher import parameters_to_json
 from kotoba_client.errors import NotFound, Truncated
 from kotoba_client.feed import Event
 from kotoba_client.models import (
@@ -187,18 +188,32 @@ class AsyncReads(AsyncBase):
         query: str | None = None,
         vector: Iterable[float] | None = None,
         limit: int = 10,
+        filter: str | None = None,
+        parameters: Mapping[str, Any] | None = None,
+        include_vectors: bool = True,
     ) -> RowList[SearchHit]:
         """Return the best ``limit`` matches in a full-text or vector index, best first.
 
         Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
-        (Lucene syntax) and ``vector`` (such as a list or a numpy array). Raises NotFound if there
-        is no such index, and Truncated if the hits exceed the size limit of a result.
+        (Lucene syntax) and ``vector`` (such as a list or a numpy array). ``filter`` is a Cypher
+        condition on the variable ``hit``, with ``parameters``; only the nodes or edges that meet it
+        are searched. ``include_vectors=False`` leaves the vectors out of the hits.
+
+        Raises NotFound if there is no such index, and Truncated if the hits exceed the size limit
+        of a result.
         """
         numbers = None if vector is None else list(map(float, vector))
         if not all(map(isfinite, numbers or ())):
             raise ValueError("the query vector must not contain NaN or an infinity")
-        sought = {"text": text, "query": query, "vector": numbers}
-        given = {name: value for name, value in sought.items() if value is not None}
+        fields = {
+            "text": text,
+            "query": query,
+            "vector": numbers,
+            "filter": filter,
+            "parameters": parameters_to_json(parameters) if parameters else None,
+            "include_vectors": None if include_vectors else False,
+        }
+        given = {name: value for name, value in fields.items() if value is not None}
         body = {"index": index, **given, "limit": limit, **self._reading}
         request = Request(method="POST", path="/v1/search", body=body, repeatable=True)
         answer = await self._answer(request, SearchAnswer)
