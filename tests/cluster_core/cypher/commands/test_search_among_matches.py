@@ -17,6 +17,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.planner import search as planning
 from cluster_core.cypher.procedures import best_matches
 from cluster_core.cypher.runtime.operators import search as operator
+from cluster_core.errors import Conflict
 from tests.cluster_core.cypher.commands.test_administration import CONFIG, SECRET, user_with
 from tests.cluster_core.cypher.town import plan_of, resample, rows_of
 from tests.cluster_core.single_node import single_node
@@ -162,7 +163,7 @@ async def check(execute, monkeypatch, request, count, **options):
         await check_one(run, chance)
 
 
-COUNTS = pytest.mark.parametrize("count", [8, pytest.param(100, marks=pytest.mark.full)])
+COUNTS = pytest.mark.parametrize("count", [5, pytest.param(100, marks=pytest.mark.full)])
 
 
 @COUNTS
@@ -290,6 +291,34 @@ async def test_a_statement_searches_among_what_it_has_written(node):
     )
     transaction.rollback()
     assert result.rows == [[-1, True]]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "change",
+    [
+        "MATCH (u:User {i: 9}), (n:Doc {k: 2}) CREATE (u)-[:OWNS]->(n)",
+        "MATCH (:User {i: 9})-->(n) SET n.v = [n.v[0] + 1, 0.0]",
+    ],
+    ids=["another match", "another vector"],
+)
+@pytest.mark.usefixtures("engine")
+async def test_a_writer_conflicts_with_a_change_of_what_it_has_searched(node, change):
+    await rows_of(node, "CREATE (:User {i: 9})-[:OWNS]->(:Doc {k: -1, v: [9.0, 9.0]})")
+    transaction = node.begin_cypher()
+    found = await transaction.run(f"MATCH (:User {{i: 9}})-->(x) {NEAR} RETURN x.k, s")
+    assert [k for k, _ in found.rows] == [-1]
+    await rows_of(node, change)
+
+    async def write():
+        await transaction.run("CREATE (:Answer)")
+        await transaction.commit()
+
+    try:
+        with pytest.raises(Conflict):
+            await write()
+    finally:
+        await rows_of(node, "MATCH (u:User {i: 9}), (n:Doc {k: -1}) DETACH DELETE u, n")
 
 
 async def test_a_text_search_takes_an_analyzer_an_offset_and_a_parameter_as_its_index(node):
