@@ -8,7 +8,7 @@ from collections.abc import Callable, ItemsView, KeysView, Mapping, ValuesView
 from dataclasses import dataclass, field
 from typing import Any, Protocol, overload
 
-from kotoba_client import Link, Point, Temporal
+from kotoba_client import Link, Point, Temporal, Uuid, Vector
 
 __all__ = [
     "Link",
@@ -18,6 +18,8 @@ __all__ = [
     "Relationship",
     "Temporal",
     "Transaction",
+    "Uuid",
+    "Vector",
     "function",
     "procedure",
 ]

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 import pyarrow as pa
 
-from kotoba_client import Edge, Node, Path, Point, Temporal
+from kotoba_client import Edge, Node, Path, Point, Temporal, Vector
 from kotoba_client.arrow import STRUCT_FIELDS_MAX, arrow_array
 
 __all__ = ["BatchSchema"]
@@ -89,6 +89,8 @@ def _sample_of_kind(kind: type, values: Sequence[Any]) -> list[Any]:
         return _sample_of_temporals(values)
     if kind is Point:
         return list({point.z is None: point for point in values}.values())
+    if kind is Vector:
+        return list({vector.coordinate_type: vector for vector in values}.values())
     if kind in _NESTED_FIELDS:
         fields = [{name: getattr(one, name) for name in _NESTED_FIELDS[kind]} for one in values]
         return [msgspec.structs.replace(values[0], **one) for one in _sample_of_maps(fields)]

@@ -79,6 +79,7 @@ BEYOND_SCHEMAS: Final = (
     "must have a path of letters",
     "invalid temporal value: ",
     "invalid point: ",  # the SRID determines the dimensions and the range of y
+    "invalid vector: ",  # the type determines the range of the coordinates
     "an int outside of 64 bits",  # in a parameter, which may be any JSON; so are the next two
     "an object must be ",
     "half a surrogate pair",

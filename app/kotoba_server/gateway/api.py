@@ -73,8 +73,9 @@ executed. Unknown fields and parameters are errors, and types are strict.
 Values: null, bool, int (64 bits), float, string, lists of these, `NaN`, `Infinity` and `-Infinity`
 as `{"/": {"float": "NaN"}}`, bytes as
 `{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, dates, times and
-durations as `{"/": {"date": "1984-10-11"}}`, and points as
-`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`.
+durations as `{"/": {"date": "1984-10-11"}}`, points as
+`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, UUIDs as `{"/": {"uuid": "<text>"}}`,
+and vectors as `{"/": {"vector": {"type": "FLOAT32", "values": [1.0, 2.0]}}}`.
 
 Routes serve the database `neo4j`. `/v1/databases/{database}/<rest>` is `/v1/<rest>` in another.
 

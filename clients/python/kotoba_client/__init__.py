@@ -93,7 +93,9 @@ from kotoba_client.pages import Page
 from kotoba_client.routing import Request
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
+from kotoba_client.uuids import Uuid
 from kotoba_client.values import Link, Value
+from kotoba_client.vectors import Vector
 
 if TYPE_CHECKING:
     from kotoba_client._async.client import AsyncClient
@@ -189,7 +191,9 @@ __all__ = [
     "UnsupportedMediaType",
     "UpdateEdge",
     "UpdateNode",
+    "Uuid",
     "Value",
+    "Vector",
     "Version",
     "cypher_lines",
     "prop",

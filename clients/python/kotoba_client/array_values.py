@@ -22,13 +22,15 @@ from kotoba_client.extras import require
 from kotoba_client.foreign_types import (
     VENDOR,
     fixed_offset,
-    from_driver_time,
+    from_driver,
     from_opaque,
     from_tuples,
     is_instance,
 )
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Native, Temporal
+from kotoba_client.uuids import Uuid
+from kotoba_client.vectors import Vector
 
 __all__ = ["Frame", "StoredNaN", "is_float_array", "named_values", "property_values", "to_python"]
 
@@ -43,6 +45,8 @@ _STORABLE: Final[tuple[type, ...]] = (
     Temporal,
     Point,
     Link,
+    Uuid,
+    Vector,
 )
 _ABSENT: Final = object()
 _MISREAD_BY_ARROW: Final = re.compile(r"\[ns|tz=(UTC|Etc/GMT)|arrow\.opaque")
@@ -95,7 +99,7 @@ def to_python(value: Any) -> Any:
     if _is_frame(value):
         frame = Frame(value)
         return list(frame.rows(0, len(frame)))
-    return _column(value) if _is_column(value) else from_driver_time(value)
+    return _column(value) if _is_column(value) else from_driver(value)
 
 
 def is_float_array(value: Any) -> bool:

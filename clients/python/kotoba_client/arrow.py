@@ -5,12 +5,13 @@ Values of a column                 Arrow type
 =================================  ==========================================================
 boolean, integer, float            ``bool``, ``int64``, ``float64``
 integers and floats                ``float64``, if that holds each integer exactly
-string, link; bytes                ``string``; ``binary``
+string, link, UUID; bytes          ``string``; ``binary``
 date, local time                   ``date32``, ``time64``
 local datetime, datetime           ``timestamp``; the latter in the values' named zone, or UTC
 duration without months            ``duration``, with days of 24 hours
 list, map                          ``list``, ``struct``; items and fields by these same rules
 point                              ``struct<srid, x, y, z>``
+vectors of one coordinate type     ``list`` of that type
 node                               ``struct<cid, labels, properties>``
 edge                               ``struct<cid, label, source_cid, target_cid, properties>``
 path                               ``struct<nodes, edges>``
@@ -32,9 +33,11 @@ from kotoba_client.models import Edge, Node
 from kotoba_client.paths import Path
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
+from kotoba_client.uuids import Uuid
 from kotoba_client.values import Link
+from kotoba_client.vectors import DTYPES, CoordinateType, Vector
 
-__all__ = ["STRUCT_FIELDS_MAX", "arrow_array", "text_of"]
+__all__ = ["STRUCT_FIELDS_MAX", "arrow_array", "coordinate_type_of", "text_of"]
 
 STRUCT_FIELDS_MAX: Final = 1_000
 """Maps with more distinct keys become JSON text, because a struct stores each key in each row."""
@@ -68,6 +71,9 @@ def arrow_array(values: Sequence[Any]) -> Any:
         offsets = pa.array([0, *accumulate(len(v or ()) for v in values)], pa.int32())
         items = arrow_array(list(chain.from_iterable(filter(None, values))))
         return pa.ListArray.from_arrays(offsets, items, mask=_nulls(pa, values))
+    if kind is Vector and (coordinate_type := coordinate_type_of(values)):
+        lists = [value and value.to_list() for value in values]
+        return pa.array(lists, pa.list_(pa.type_for_alias(DTYPES[coordinate_type])))
     if kind in _FIELDS:
         fields = {name: [getattr(v, name, None) for v in values] for name in _FIELDS[kind]}
         return _struct(pa, fields, values)
@@ -77,6 +83,12 @@ def arrow_array(values: Sequence[Any]) -> Any:
             fields = {key: [v.get(key) if v else None for v in values] for key in keys}
             return _struct(pa, fields, values)
     return pa.array(list(map(text_of, values)), pa.string())
+
+
+def coordinate_type_of(vectors: Sequence[Vector | None]) -> CoordinateType | None:
+    """Return the coordinate type that the vectors share, if any."""
+    types = {vector.coordinate_type for vector in vectors if vector is not None}
+    return types.pop() if len(types) == 1 else None
 
 
 def _temporal_type(pa: Any, column: TemporalColumn) -> Any:
@@ -101,7 +113,7 @@ def _nulls(pa: Any, values: Sequence[Any]) -> Any:
 
 def text_of(value: Any) -> str | None:
     """Return the text that stands for a value in a mixed column."""
-    if isinstance(value, Temporal | Link | bytes):
+    if isinstance(value, Temporal | Link | Uuid | bytes):
         value = _jsonable(value)
     if value is None or isinstance(value, str):
         return value
@@ -114,6 +126,10 @@ def _jsonable(value: Any) -> Any:
             return value.text
         case Link():
             return value.cid
+        case Uuid():
+            return str(value)
+        case Vector():
+            return value.to_list()
         case bytes():
             return b64encode(value).decode()
     return {name: getattr(value, name) for name in _FIELDS[type(value)]}

@@ -7,6 +7,8 @@ import msgspec
 
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import KINDS, Temporal
+from kotoba_client.uuids import Uuid
+from kotoba_client.vectors import Vector
 
 __all__ = ["Link", "value_from_json"]
 
@@ -31,6 +33,10 @@ def value_from_json(value: Any) -> Any:
             return float(name)
         case {"/": {"point": dict(fields)}}:
             return Point(**fields)
+        case {"/": {"vector": dict(fields)}}:
+            return Vector(fields["values"], fields["type"])
+        case {"/": {"uuid": str(text)}}:
+            return Uuid(text)
         case {"/": dict(inner)} if len(inner) == 1 and next(iter(inner)) in KINDS:
             return Temporal(*next(iter(inner.items())))
     return value

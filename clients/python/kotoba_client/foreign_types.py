@@ -1,4 +1,4 @@
-"""Conversion of Arrow's own types, and of the temporal values and points of Neo4j's driver.
+"""Conversion of Arrow's own types, and of the values of Neo4j's driver.
 
 Intervals, durations and points are tuples there, which an encoder would take for lists of numbers.
 These libraries are not imported here, because a caller with such a value has imported them.
@@ -13,18 +13,27 @@ from typing import Any, Final
 from kotoba_client.decoding import Link, value_from_json
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Temporal
+from kotoba_client.uuids import Uuid
+from kotoba_client.vectors import DTYPES, CoordinateType, Vector
 
 __all__ = [
+    "OPAQUE_VECTORS",
     "VENDOR",
     "fixed_offset",
-    "from_driver_time",
+    "from_driver",
     "from_opaque",
     "from_tuples",
     "is_instance",
 ]
 
 VENDOR: Final = "kotoba"
-"""The ``vendor_name`` of the opaque Arrow types that hold property values as text."""
+"""The ``vendor_name`` of the opaque Arrow types that hold property values."""
+OPAQUE_VECTORS: Final = {name: f"vector<{name}>" for name in DTYPES}
+"""The ``type_name`` for each coordinate type. These hold lists of numbers; all others hold text."""
+_COORDINATE_TYPES: Final = {opaque: name for name, opaque in OPAQUE_VECTORS.items()}
+_DRIVER_DTYPES: Final[dict[str, CoordinateType]] = dict(
+    zip(("i8", "i16", "i32", "i64", "f32", "f64"), DTYPES, strict=True)
+)
 
 
 def is_instance(value: object, module: str, *classes: str) -> bool:
@@ -40,11 +49,15 @@ def fixed_offset(zone: str) -> str | None:
     return "+00:00" if zone == "UTC" else None
 
 
-def from_opaque(type_name: Any, text: str) -> Any:
-    """Return the value that a text of an opaque type of :data:`VENDOR` stands for."""
+def from_opaque(type_name: Any, stored: Any) -> Any:
+    """Return the value that a cell of an opaque type of :data:`VENDOR` stands for."""
     if type_name == "json":
-        return value_from_json(json.loads(text))
-    return Link(text) if type_name == "link" else Temporal(type_name, text)
+        return value_from_json(json.loads(stored))
+    if type_name in _COORDINATE_TYPES:
+        return Vector(stored, _COORDINATE_TYPES[type_name])
+    if type_name == "uuid":
+        return Uuid(stored)
+    return Link(stored) if type_name == "link" else Temporal(type_name, stored)
 
 
 def from_tuples(value: Any) -> Any:
@@ -74,8 +87,10 @@ def _duration(months: int, days: int, nanoseconds: int) -> Temporal:
     return Temporal("duration", f"P{date}T{'-' * (nanoseconds < 0)}{seconds}.{fraction:09}S")
 
 
-def from_driver_time(value: Any) -> Any:
-    """Convert the driver's ``Date``, ``Time`` or ``DateTime``. Return any other value."""
+def from_driver(value: Any) -> Any:
+    """Convert the driver's ``Vector``, ``Date``, ``Time`` or ``DateTime``. Return all else."""
+    if is_instance(value, "neo4j.vector", "Vector"):
+        return Vector(value.to_native(), _DRIVER_DTYPES[value.dtype.value])
     if is_instance(value, "neo4j.time", "Date"):
         return Temporal("date", value.iso_format())
     if not is_instance(value, "neo4j.time", "Time", "DateTime"):

@@ -12,6 +12,7 @@ from kotoba_client.column_types import column_type
 from kotoba_client.extras import require
 from kotoba_client.models import Edge, Node
 from kotoba_client.spatial import Point
+from kotoba_client.vectors import Vector
 
 __all__ = ["networkx_graph"]
 
@@ -69,6 +70,8 @@ def _text(value: Any) -> str:
 
 
 def _plain(value: Any) -> Any:
+    if isinstance(value, Vector):
+        return value.to_list()
     return value.to_dict() if isinstance(value, Point) else str(value)
 
 

@@ -1,8 +1,8 @@
 """JSON encoding and decoding of property values.
 
 A value is None, a bool, a 64-bit int, a float, a str, bytes, a :class:`Link`, a
-:class:`Temporal`, a :class:`Point`, or a list of these. Types that JSON lacks are encoded as
-objects with the key ``/``.
+:class:`Temporal`, a :class:`Point`, a :class:`Uuid`, a list of these, or a :class:`Vector`. Types
+that JSON lacks are encoded as objects with the key ``/``.
 """
 
 import datetime
@@ -21,6 +21,8 @@ from kotoba_client.array_values import is_float_array, to_python
 from kotoba_client.decoding import Link, value_from_json
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Native, Temporal
+from kotoba_client.uuids import Uuid
+from kotoba_client.vectors import Vector
 
 __all__ = [
     "Link",
@@ -33,11 +35,13 @@ __all__ = [
 ]
 
 
-Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Native | Point | None
-Value: TypeAlias = Scalar | Sequence[Scalar]
+Scalar: TypeAlias = (
+    bool | int | float | str | bytes | Link | Temporal | Native | Point | Uuid | None
+)
+Value: TypeAlias = Scalar | Sequence[Scalar] | Vector
 
 _LEFT_ALONE: Final = (
-    *(Temporal, Point, bytes, bytearray, memoryview, decimal.Decimal, uuid.UUID),
+    *(Temporal, Point, Uuid, Vector, bytes, bytearray, memoryview, decimal.Decimal, uuid.UUID),
     *(datetime.datetime, datetime.date, datetime.time, datetime.timedelta),
 )
 """Types that msgspec would encode as strings, which would lose their type."""
@@ -117,6 +121,10 @@ def _spelled(value: object) -> object:
         return {"/": {temporal.kind: temporal.text}}
     if isinstance(value, Point):
         return {"/": {"point": value.to_dict()}}
+    if isinstance(value, Vector):
+        return {"/": {"vector": {"type": value.coordinate_type, "values": value.to_list()}}}
+    if isinstance(value, Uuid):
+        return {"/": {"uuid": str(value)}}
     if (converted := to_python(value)) is not value:
         return spell_non_finite(converted)
     raise unsupported(value)

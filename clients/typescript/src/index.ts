@@ -30,3 +30,4 @@ export type {
 export type { Page, Query, RowOf, ShortestPath, Traverse } from "./queries.js";
 export { Found, Rows, Traversal } from "./rows.js";
 export type * from "./schema.js";
+export { type CoordinateType, uuid, vector } from "./values.js";

@@ -6,7 +6,7 @@
  * - NaN and the infinities are a `number`, encoded in the API as `{"/": {"float": "NaN"}}`.
  */
 
-import type { Scalar } from "./schema.js";
+import type { Scalar, VectorContent } from "./schema.js";
 
 const MANY_DIGITS = /\d{16}/;
 /** Matches whole strings and numbers, so that digits inside one are not taken for an integer. */
@@ -108,8 +108,19 @@ function objectText(value: object): string {
   if ("toJSON" in value && typeof value.toJSON === "function") return toJson(value.toJSON());
   const fields = Object.entries(value)
     .filter(([, field]) => field !== undefined)
-    .map(([name, field]) => `${JSON.stringify(name)}:${toJson(field)}`);
+    .map(
+      ([name, field]) =>
+        `${JSON.stringify(name)}:${toJson(name === "/" ? withFloats(field) : field)}`,
+    );
   return `{${fields.join(",")}}`;
+}
+
+/** Marks the whole coordinates of a vector of floats, which may be too large for an integer. */
+function withFloats(tagged: unknown): unknown {
+  const { type, values } = (tagged as Partial<VectorContent> | null)?.vector ?? {};
+  if (!String(type).startsWith("FLOAT") || !Array.isArray(values)) return tagged;
+  const floats = values.map((value) => (typeof value === "number" ? float(value) : value));
+  return { ...(tagged as object), vector: { ...(tagged as VectorContent).vector, values: floats } };
 }
 
 function numberText(value: number): string {

@@ -19,7 +19,7 @@ import type {
 /**
  * A property value. Integers that a `number` cannot hold exactly are `bigint`, and bytes are
  * `Uint8Array`. `{"/": "<cid>"}` is a link to any CID, `{"/": {date: "1984-10-11"}}` a date, and
- * `{"/": {point: {srid: 4326, x: 13.4, y: 52.5}}}` a point.
+ * `{"/": {point: {srid: 4326, x: 13.4, y: 52.5}}}` a point. `vector()` and `uuid()` build the others.
  */
 export type Value = JsonValue;
 

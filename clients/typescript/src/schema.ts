@@ -3991,10 +3991,10 @@ export interface components {
             issues: components["schemas"]["Issue"][];
         };
         /**
-         * @description null, bool, 64-bit int, float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, point `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, non-finite float `{"/": {"float": "NaN"}}`, or a list of these.
+         * @description null, bool, 64-bit int, float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, point `{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, non-finite float `{"/": {"float": "NaN"}}`, UUID `{"/": {"uuid": "<text>"}}`, a list of these, or a vector `{"/": {"vector": {"type": "FLOAT32", "values": [1.0, 2.0]}}}`.
          * @example Alice
          */
-        JsonValue: components["schemas"]["Scalar"] | components["schemas"]["Scalar"][];
+        JsonValue: components["schemas"]["Scalar"] | components["schemas"]["Scalar"][] | components["schemas"]["Vector"];
         /**
          * Key
          * @description An API key's metadata. The server does not store the key itself.
@@ -5764,7 +5764,7 @@ export interface components {
              */
             unreachable: string[];
         };
-        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | components["schemas"]["Point"] | components["schemas"]["NonFinite"] | null;
+        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | components["schemas"]["Point"] | components["schemas"]["Uuid"] | components["schemas"]["NonFinite"] | null;
         /**
          * ScrapeTargets
          * @description A target group for Prometheus HTTP service discovery.
@@ -6441,6 +6441,51 @@ export interface components {
             waiting_for: string[];
         };
         /**
+         * Uuid
+         * @description A `UUID` value. It never equals a string.
+         */
+        Uuid: {
+            "/": components["schemas"]["UuidText"];
+        };
+        /** UuidText */
+        UuidText: {
+            /**
+             * Uuid
+             * @example 550e8400-e29b-41d4-a716-446655440000
+             */
+            uuid: string;
+        };
+        /**
+         * Vector
+         * @description A `VECTOR` value. It never equals a list, and a stored list cannot hold one.
+         */
+        Vector: {
+            "/": components["schemas"]["VectorContent"];
+        };
+        /** VectorContent */
+        VectorContent: {
+            vector: components["schemas"]["VectorCoordinates"];
+        };
+        /**
+         * VectorCoordinates
+         * @description Finite numbers of one coordinate type. `FLOAT32` rounds them.
+         */
+        VectorCoordinates: {
+            /**
+             * Type
+             * @enum {string}
+             */
+            type: "INTEGER8" | "INTEGER16" | "INTEGER32" | "INTEGER64" | "FLOAT32" | "FLOAT64";
+            /**
+             * Values
+             * @example [
+             *       1,
+             *       2
+             *     ]
+             */
+            values: ((number | bigint) | number)[];
+        };
+        /**
          * Version
          * @description One version of an entity. ``entity`` is null for a deletion.
          */
@@ -6767,6 +6812,11 @@ export type TraversedNode = components['schemas']['TraversedNode'];
 export type UpdateEdge = components['schemas']['UpdateEdge'];
 export type UpdateNode = components['schemas']['UpdateNode'];
 export type Upgrade = components['schemas']['Upgrade'];
+export type Uuid = components['schemas']['Uuid'];
+export type UuidText = components['schemas']['UuidText'];
+export type Vector = components['schemas']['Vector'];
+export type VectorContent = components['schemas']['VectorContent'];
+export type VectorCoordinates = components['schemas']['VectorCoordinates'];
 export type Version = components['schemas']['Version'];
 export type Where = components['schemas']['Where'];
 export type WriteConsistency = components['schemas']['WriteConsistency'];

@@ -16,11 +16,15 @@ from cluster_core.cypher.values import KINDS, Datum
 from cluster_core.graph.model import spatial, temporal
 from cluster_core.graph.model import values as stored
 from cluster_core.graph.model.cid import parse_any_cid
+from cluster_core.graph.model.uuids import UuidValue
+from cluster_core.graph.model.vectors import VectorValue
 from kotoba_client.array_values import is_float_array, to_python
 from kotoba_client.foreign_types import from_tuples
 from kotoba_client.spatial import Point
 from kotoba_client.temporal import Native, Temporal
+from kotoba_client.uuids import Uuid
 from kotoba_client.values import Link, unsupported
+from kotoba_client.vectors import Vector
 
 __all__ = ["from_python", "from_record"]
 
@@ -56,6 +60,10 @@ def _from_object(value: object, fallback: Callable[[Any], Datum]) -> Datum:
             return temporal.from_text(kind, text)
         case Point() as point:
             return spatial.Point.from_map(point.to_dict())
+        case Vector() as vector:
+            return VectorValue.of(vector.coordinate_type, vector.to_list())
+        case Uuid() as uuid:
+            return UuidValue(uuid.to_native().bytes)
         case Link(cid=cid):
             return stored.Link(parse_any_cid(cid))
         case int() as number:

@@ -17,7 +17,9 @@ pytestmark = pytest.mark.slow
 VALUES = """[true, -9223372036854775808, 0.1, 1.0 / 0, 'é😀', {a: [1, {b: 2}]}, $bytes,
     date('+12345-01-02'), time('01:02:03.000000004+05:00'), localtime(), localdatetime(),
     datetime('2020-10-25T02:30:00.123456789+01:00[Europe/Berlin]'), duration('P1M-2DT0.000000003S'),
-    point({x: 1, y: 2}), point({longitude: 1, latitude: 2, height: 3}), a, r, p, [{key: p}]]"""
+    point({x: 1, y: 2}), point({longitude: 1, latitude: 2, height: 3}),
+    vector([0.1, 2], 2, FLOAT32), uuid('550e8400-e29b-41d4-a716-446655440000'),
+    a, r, p, [{key: p}]]"""
 ANSWERS = {
     "RETURN [lab.member(404), lab.member(0), lab.evaluate('HTTPStatus.OK')]": [[404, "red", 200]],
     """RETURN lab.evaluate('[type("Metres", (float,), {})(1.5)]')""": [[1.5]],
@@ -104,7 +106,7 @@ async def test_functions_and_procedures_work_wherever_built_ins_do(monkeypatch, 
         for verb in ("CREATE", "MATCH"):
             text = f"{verb} p = (a:A {{id: 1}})-[r:R]->() WITH * UNWIND {VALUES} AS v"
             verdicts = await column(server, f"{text} RETURN lab.same(v) = v", {"bytes": b"\0"})
-            assert verdicts == [True] * 19
+            assert verdicts == [True] * 21
         for statement, expected in ANSWERS.items():
             with subtests.test(statement):
                 assert await column(server, statement) == expected

@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from cluster_core.graph.model import values
-from kotoba_client import Link, Point, Temporal
+from kotoba_client import Link, Point, Temporal, Uuid, Vector
 from kotoba_client.array_values import Frame
 from kotoba_client.values import to_json, value_from_json
 from tests.clients.python.test_conversions import table
@@ -43,6 +43,11 @@ def stored(value):
 
 VALUES = [
     *(7, 7.0, 2.5, 2**53 + 1, nan, True, "7", b"7", [7], Point(1, 2)),
+    *(
+        Vector([7], "INTEGER8"),
+        Vector([0.1, 2], "FLOAT32"),
+        Uuid("550e8400-e29b-41d4-a716-446655440000"),
+    ),
     *(stored(Temporal(kind, text)) for kind, texts in TEXTS.items() for text in texts),
 ]
 
@@ -72,7 +77,8 @@ def test_an_untouched_arrow_column_of_any_two_values_is_unchanged(convert) -> No
         if 7 in pair and set(map(type, pair)) == {int, float} and 2**53 + 1 not in pair:
             continue  # the next test
         for column in ([*pair, None], [[pair[0]], [], [pair[1]], None]):
-            if [[7]] not in column:  # no property
+            is_nested = type(column[0]) is list and not {list, Vector}.isdisjoint(map(type, pair))
+            if not is_nested:  # no property
                 assert loaded(convert(table(v=column))) == repr(column)
 
 
@@ -102,7 +108,12 @@ def test_datetimes_are_timestamps_if_a_type_has_their_zone(texts, zone, polars_z
 
 
 def test_opaque_columns_survive_parquet(tmp_path) -> None:
-    for column in ([7, "7", Point(1, 2)], [stored(Temporal("duration", "PT36H")), None]):
+    for column in (
+        [7, "7", Point(1, 2)],
+        [stored(Temporal("duration", "PT36H")), None],
+        [Vector([0.1, 2], "FLOAT32"), None, Vector([1], "FLOAT32")],
+        [Uuid("550e8400-e29b-41d4-a716-446655440000"), None],
+    ):
         pq.write_table(table(v=column).to_arrow(), tmp_path / "arrow")
         table(v=column).to_polars().write_parquet(tmp_path / "polars")
         assert loaded(pq.read_table(tmp_path / "arrow")) == repr(column)

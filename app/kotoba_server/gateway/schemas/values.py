@@ -22,6 +22,7 @@ from cluster_core.graph.model.values import (
     Value,
     value_from_json,
 )
+from cluster_core.graph.model.vectors import DIMENSION_MAX
 from cluster_core.graph.requests.validation import check_items
 from kotoba_server.gateway.problems import ERRORS_LISTED_MAX, invalid_request
 
@@ -252,6 +253,41 @@ class Point(ResponseModel):
     content: Annotated[PointContent, Field(alias="/")]
 
 
+class VectorCoordinates(ResponseModel):
+    """Finite numbers of one coordinate type. `FLOAT32` rounds them."""
+
+    type: Literal["INTEGER8", "INTEGER16", "INTEGER32", "INTEGER64", "FLOAT32", "FLOAT64"]
+    values: Annotated[
+        list[int | float], Field(min_length=1, max_length=DIMENSION_MAX, examples=[[1, 2]])
+    ]
+
+
+class VectorContent(ResponseModel):
+    vector: VectorCoordinates
+
+
+class Vector(ResponseModel):
+    """A `VECTOR` value. It never equals a list, and a stored list cannot hold one."""
+
+    content: Annotated[VectorContent, Field(alias="/")]
+
+
+class UuidText(ResponseModel):
+    uuid: Annotated[
+        str,
+        Field(
+            pattern="^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$",
+            examples=["550e8400-e29b-41d4-a716-446655440000"],
+        ),
+    ]
+
+
+class Uuid(ResponseModel):
+    """A `UUID` value. It never equals a string."""
+
+    content: Annotated[UuidText, Field(alias="/")]
+
+
 class NonFiniteName(ResponseModel):
     name: Annotated[str, Field(alias="float", pattern="^(NaN|-?Infinity)$", examples=["NaN"])]
 
@@ -263,7 +299,7 @@ class NonFinite(ResponseModel):
 
 
 Scalar = TypeAliasType(
-    "Scalar", bool | int | float | str | Bytes | Link | Temporal | Point | NonFinite | None
+    "Scalar", bool | int | float | str | Bytes | Link | Temporal | Point | Uuid | NonFinite | None
 )
 
 
@@ -287,13 +323,14 @@ JsonValue = TypeAliasType(
     "JsonValue",
     Annotated[
         Any,
-        _SchemaOf(Scalar | list[Scalar]),
+        _SchemaOf(Scalar | list[Scalar] | Vector),
         Field(
             description="null, bool, 64-bit int, float, string, bytes "
             '`{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value '
             '`{"/": {"date": "1984-10-11"}}`, point '
             '`{"/": {"point": {"srid": 4326, "x": 13.4, "y": 52.5}}}`, non-finite float '
-            '`{"/": {"float": "NaN"}}`, or a list of these.',
+            '`{"/": {"float": "NaN"}}`, UUID `{"/": {"uuid": "<text>"}}`, a list of these, or a '
+            'vector `{"/": {"vector": {"type": "FLOAT32", "values": [1.0, 2.0]}}}`.',
             examples=["Alice"],
         ),
     ],

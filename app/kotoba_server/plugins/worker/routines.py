@@ -12,7 +12,7 @@ from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 from cluster_core.cypher.semantics.sizes import bounded
 from cluster_core.cypher.values import KINDS, Datum, Kind, kind_of
-from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal, Transaction
+from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal, Transaction, Uuid, Vector
 from kotoba_server.plugins.protocol import Declaration
 from kotoba_server.plugins.worker.values import to_cypher, with_native_times
 
@@ -37,6 +37,8 @@ _KINDS: Final[dict[object, Kind]] = {
     Temporal: Kind.TEMPORAL,
     Point: Kind.POINT,
     Link: Kind.LINK,
+    Vector: Kind.VECTOR,
+    Uuid: Kind.UUID,
 }
 
 

@@ -1,7 +1,7 @@
 """Conversion between Cypher's values and those that a plugin takes and returns."""
 
 from collections.abc import Mapping
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, cast
 
 from msgspec.msgpack import Decoder, Encoder, Ext
 
@@ -10,7 +10,9 @@ from cluster_core.cypher.semantics.python_values import from_python
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model import spatial
 from cluster_core.graph.model import values as stored
-from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal
+from cluster_core.graph.model.uuids import UuidValue
+from cluster_core.graph.model.vectors import VectorValue
+from kotoba_plugin import Link, Node, Path, Point, Relationship, Temporal, Uuid, Vector
 from kotoba_server.plugins.protocol import NODE, PATH, RELATIONSHIP, Request
 
 __all__ = ["decode_request", "encode", "to_cypher", "with_native_times"]
@@ -81,6 +83,10 @@ def _from_extension(code: int, data: memoryview) -> object:
     value: Datum = stored.decode_extension(code, data)
     if isinstance(value, spatial.Point):
         return Point(*value.coordinates, srid=value.srid)
+    if isinstance(value, VectorValue):
+        return Vector(value.to_list(), cast("Any", value.coordinate_type))
+    if isinstance(value, UuidValue):
+        return Uuid(str(value))
     return Link(str(value)) if isinstance(value, stored.Link) else Temporal(value.name, str(value))
 
 
