@@ -19,6 +19,7 @@ __all__ = [
     "EXAMPLES_MAX",
     "NOTHING_TO_REVIEW",
     "NO_EXPIRY_POLICY",
+    "UNKNOWN_TYPE",
     "UNSTABLE_PAGE",
     "ComparedProperty",
     "Mismatch",
@@ -419,6 +420,21 @@ UNSTABLE_PAGE: Final = Notification(
     "PERFORMANCE",
     Position(0, 1, 1),
 )
+_UNKNOWN_TYPE: Final = _Kind(
+    "Neo.ClientNotification.UnknownType",
+    "The client does not know the type of some values.",
+    "03N95",
+    "warn: unknown type",
+)
+UNKNOWN_TYPE: Final = Notification(
+    _UNKNOWN_TYPE.code,
+    _UNKNOWN_TYPE.title,
+    "The result has placeholder maps instead of the VECTOR or UUID values that this protocol "
+    "version lacks. Upgrade the driver, or convert them, as with toFloatList() or toString().",
+    "WARNING",
+    "UNRECOGNIZED",
+    Position(0, 1, 1),
+)
 _UNREACHABLE: Final = _Kind(
     "Neo.ClientNotification.Cluster.ServerNotAvailable",
     "Some servers did not respond.",
@@ -471,6 +487,7 @@ _KINDS: Final = {
     (kind.code, kind.title): kind
     for kind in (
         _UNSTABLE_PAGE,
+        _UNKNOWN_TYPE,
         _UNREACHABLE,
         *_NOTICES.values(),
         _NO_EXPIRY,

@@ -40,6 +40,7 @@ JVM_OPTIONS = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 JAVA_PROGRAMS = {
     "java5": ("boot3", "driver.Main"),
     "java6": ("boot4", "driver.Main"),
+    "java6types": ("boot4", "driver.NewTypes"),
     "spring3": ("boot3", "shop.Main"),
     "spring4": ("boot4", "shop.Main"),
 }

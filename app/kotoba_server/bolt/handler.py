@@ -32,19 +32,13 @@ from kotoba_server.bolt.messages import (
     failure,
     success,
 )
-from kotoba_server.bolt.packstream import Structure, pack, unpack
+from kotoba_server.bolt.packstream import pack, unpack
 from kotoba_server.bolt.results import FailedResult, OpenResult, scalar_records
 from kotoba_server.bolt.routing import database_name, route_response, routing_table
 from kotoba_server.bolt.session import Session
 from kotoba_server.bolt.spans import StatementSpan
 from kotoba_server.bolt.summaries import greeting, summary_of
-from kotoba_server.bolt.values import (
-    legacy_revive,
-    legacy_structure_of,
-    patched_structure_of,
-    revive,
-    structure_of,
-)
+from kotoba_server.bolt.values import ValueCodec
 from kotoba_server.gateway.access import Caller, digest_of
 from kotoba_server.gateway.access.authentication import LoginRevoked, PasswordUnchecked
 from kotoba_server.gateway.access.credentials import Credentials
@@ -66,7 +60,6 @@ GREETING_VALUES_MAX: Final = 200
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
-_WITH_ELEMENT_IDS: Final = Version(5, 0)
 _COUNTED: Final = ("RUN", "COMMIT")
 """Messages counted in the request metrics. Failures are always counted."""
 _LOGGED: Final = ("RUN", "BEGIN", "COMMIT")
@@ -98,8 +91,7 @@ class BoltHandler:
         self._flush = flush
         self._abort = abort
         self._has_manifest = has_manifest
-        self._convert: Callable[[Any], object] = structure_of
-        self._revive: Callable[[Structure], object] = revive
+        self._values = ValueCodec(version)
         self._response_start = 0
         """Offset in ``out`` of the unsent part of the current response."""
         self._database = gateway.database
@@ -225,7 +217,7 @@ class BoltHandler:
     async def _read(self, data: bytes) -> Request:
         self._allocation.add(len(data))
         values_max = inf if self.session.is_authenticated else GREETING_VALUES_MAX
-        reading = unpack(data, self._revive, self._allocation.add, values_max)
+        reading = unpack(data, self._values.decode, self._allocation.add, values_max)
         try:
             while True:
                 next(reading)
@@ -265,11 +257,8 @@ class BoltHandler:
             metadata |= await self._log_on(asked.principal, asked.credentials)
         self._default_filter = asked.filter_over(self._default_filter)
         self._driver = asked.driver
-        if self.session.version < _WITH_ELEMENT_IDS:
-            if "utc" in (asked.patch_bolt or ()):
-                self._convert, metadata["patch_bolt"] = patched_structure_of, ["utc"]
-            else:
-                self._convert, self._revive = legacy_structure_of, legacy_revive
+        if patches := self._values.agree_on_patches(asked.patch_bolt or ()):
+            metadata["patch_bolt"] = patches
         return metadata
 
     # Authentication.
@@ -402,7 +391,10 @@ class BoltHandler:
                 left -= 0 if left == -1 else len(rows)
                 if sends:
                     result.abort = self._abort
-                    await self._stream(rows)
+                    try:
+                        await self._stream(rows)
+                    finally:  # a failed result must not pass its warning to the next
+                        result.notify(self._values.placeholders.take_notifications())
                     result.abort = None
                     self._require_rows(result)
             if not result.is_exhausted:
@@ -443,7 +435,7 @@ class BoltHandler:
         bytes_max = self._database.config.limits.cypher_response_bytes_max
         while True:
             try:
-                for _ in pack(self._records(rows), self.out, self._convert, bytes_max):
+                for _ in pack(self._records(rows), self.out, self._values.encode, bytes_max):
                     await self._pace.yield_now()
             except TooLarge as error:
                 error.detail = ResultLost.PREAMBLE * self._has_committed + error.detail

@@ -11,6 +11,7 @@ from itertools import chain, repeat
 from math import inf
 from operator import add
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 from cluster_core.errors import TooLarge
 from cluster_core.graph.model.float_lists import (
@@ -55,6 +56,8 @@ _NULL, _FLOAT, _FALSE, _TRUE = 0xC0, 0xC1, 0xC2, 0xC3
 _TINY_STRING, _TINY_LIST, _TINY_MAP, _STRUCTURE = 0x80, 0x90, 0xA0, 0xB0
 _INTEGER, _BYTES, _STRING, _LIST, _MAP = 0xC8, 0xCC, 0xD0, 0xD4, 0xD8
 """Each of these markers is followed by one byte, the next marker by two, the next by four."""
+
+_UUID, _UUID_BYTES = 0xE0, 16
 
 _CONSTANTS: Final = {_NULL: None, _FALSE: False, _TRUE: True}
 _BYTE: Final = [value.to_bytes() for value in range(256)]
@@ -136,6 +139,8 @@ def _write(value: Any, out: bytearray, convert: Callable[[Any], object]) -> Iter
     elif kind is bytes:
         out += _sized(_BYTES, len(value))
         out += value
+    elif kind is UUID:
+        out += _BYTE[_UUID] + value.bytes
     else:
         inner = (convert(value),)
     return inner
@@ -200,11 +205,11 @@ def _width(value: int) -> int:
 
 def unpack(
     data: bytes,
-    revive: Callable[[Structure], object],
+    revive: Callable[[Structure | UUID], object],
     claim: AddMemory,
     values_max: float = inf,
 ) -> Generator[None, None, Structure]:
-    """Decode the message in ``data``. ``revive`` converts nested structures to values.
+    """Decode the message in ``data``. ``revive`` converts nested structures and UUIDs to values.
 
     ``claim`` is called with the memory that each time slice has taken, or that a long string is
     about to take. It may raise. Raises Violation, and TooLarge for more than ``values_max`` values
@@ -221,7 +226,7 @@ def unpack(
 
 
 def _unpack(  # noqa: PLR0912, PLR0915 (one loop, as the module explains)
-    data: bytes, revive: Callable[[Structure], object], claim: AddMemory, values_max: float
+    data: bytes, revive: Callable[[Structure | UUID], object], claim: AddMemory, values_max: float
 ) -> Generator[None, None, Structure]:
     # The open container, which lacks ``left`` items. Those of a map are its keys and values.
     kind, tag, left = _STRUCTURE, data[1], data[0] - _STRUCTURE
@@ -263,6 +268,9 @@ def _unpack(  # noqa: PLR0912, PLR0915 (one loop, as the module explains)
             value, at = marker - 0x100, at + 1
         elif marker in _CONSTANTS:
             value, at = _CONSTANTS[marker], at + 1
+        elif marker == _UUID:
+            value, at = revive(_read_uuid(data, at + 1)), at + 1 + _UUID_BYTES
+            memory += _CONTAINER_BYTES
         else:
             if marker < _NULL:
                 inner, size, at = _TINY[marker & 0xF0], marker & 0x0F, at + 1
@@ -297,6 +305,12 @@ def _unpack(  # noqa: PLR0912, PLR0915 (one loop, as the module explains)
 
 def _starts_floats(data: bytes, at: int) -> bool:
     return data[at : at + FLOAT_BYTES * PACKED_ITEMS_MIN : FLOAT_BYTES] == _FLOAT_RUN
+
+
+def _read_uuid(data: bytes, at: int) -> UUID:
+    if at + _UUID_BYTES > len(data):
+        raise IndexError
+    return UUID(bytes=data[at : at + _UUID_BYTES])
 
 
 def _read_size(data: bytes, at: int) -> tuple[int, int, int]:

@@ -17,6 +17,7 @@ from kotoba_server.gateway.rendering.row_chunks import Column
 
 if TYPE_CHECKING:
     from cluster_core.cypher.errors import CypherError
+    from cluster_core.cypher.notifications import Notification
     from cluster_core.cypher.statements import CypherResult
     from kotoba_server.gateway.parsing.parameter_memory import Allocation
 
@@ -85,6 +86,11 @@ class OpenResult:
     @property
     def is_exhausted(self) -> bool:
         return self._taken == len(self.part.rows) and self.part.rest is None
+
+    def notify(self, notifications: Sequence[Notification]) -> None:
+        """Add those of ``notifications`` that the summary does not have yet."""
+        if added := [one for one in notifications if one not in self.notifications]:
+            self.notifications = [*self.notifications, *added]
 
     def take(self, count: int) -> Sequence[Sequence[Any]]:
         """Return up to ``count`` rows of the current part; with -1, all that are left of it."""

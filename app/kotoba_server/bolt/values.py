@@ -4,8 +4,10 @@ An element id is the CID; the integer id is defined in :mod:`cluster_core.cypher
 Bolt has no link type, so a link is sent as the text of its CID.
 """
 
-from collections.abc import Callable
+from array import array
+from collections.abc import Callable, Sequence
 from typing import Any, Final
+from uuid import UUID
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.semantics.ids import integer_id, integer_id_of
@@ -24,11 +26,52 @@ from cluster_core.graph.model.temporal import (
 )
 from cluster_core.graph.model.temporal.types import DAY_NS, SECOND_NS
 from cluster_core.graph.model.temporal.zones import Zone, zone_from_text
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link
-from kotoba_server.bolt.framing import Violation
+from cluster_core.graph.model.vectors import COORDINATE_FORMATS, DIMENSION_MAX, VectorValue
+from kotoba_server.bolt.framing import Version, Violation
 from kotoba_server.bolt.packstream import Structure
+from kotoba_server.gateway.neo4j.placeholders import Placeholders
 
-__all__ = ["legacy_revive", "legacy_structure_of", "patched_structure_of", "revive", "structure_of"]
+__all__ = ["ValueCodec", "legacy_revive"]
+
+_WITH_ELEMENT_IDS: Final = Version(5, 0)
+_INTRODUCED: Final = {VectorValue: ("VECTOR", Version(6, 0)), UuidValue: ("UUID", Version(6, 1))}
+
+
+class ValueCodec:
+    """Converts the values of one connection, as its protocol version requires."""
+
+    def __init__(self, version: Version) -> None:
+        self._version = version
+        unknown = (kind for kind, (_, since) in _INTRODUCED.items() if version < since)
+        self.placeholders: Final = Placeholders(*unknown)
+        self._structure_of: Callable[[Datum], object] = structure_of
+        self._revive: Callable[[Structure], Datum] = revive
+
+    def agree_on_patches(self, requested: Sequence[str]) -> list[str]:
+        """Apply the patches of Bolt 4 that HELLO asks for, and return their names."""
+        if self._version >= _WITH_ELEMENT_IDS:
+            return []
+        if "utc" in requested:
+            self._structure_of = patched_structure_of
+            return ["utc"]
+        self._structure_of, self._revive = legacy_structure_of, legacy_revive
+        return []
+
+    def encode(self, value: Datum) -> object:
+        """Convert a value of a result that PackStream cannot write as it is."""
+        if type(value) in self.placeholders.unknown:
+            return self.placeholders.replace(value)
+        return self._structure_of(value)
+
+    def decode(self, packed: Structure | UUID) -> Datum:
+        """Convert a part of a request to a Cypher value. Raises CypherError or Violation."""
+        value = UuidValue(packed.bytes) if isinstance(packed, UUID) else self._revive(packed)
+        if type(value) in self.placeholders.unknown:
+            name, since = _INTRODUCED[type(value)]
+            raise Violation(f"A {name} needs Bolt {since}, but this connection has {self._version}")
+        return value
 
 
 def structure_of(value: Datum) -> object:
@@ -88,6 +131,33 @@ def _local_datetime(value: LocalDateTime) -> Structure:
     return _structure("d", *divmod(value.days * DAY_NS + value.nanos, SECOND_NS))
 
 
+_COORDINATE_MARKERS: Final = {
+    "INTEGER8": b"\xc8",
+    "INTEGER16": b"\xc9",
+    "INTEGER32": b"\xca",
+    "INTEGER64": b"\xcb",
+    "FLOAT32": b"\xc6",
+    "FLOAT64": b"\xc1",
+}
+_VECTOR_BYTES_MAX: Final = 8 * DIMENSION_MAX
+_COORDINATE_TYPES: Final = {marker: name for name, marker in _COORDINATE_MARKERS.items()}
+
+
+def _swapped(coordinate_type: str, data: bytes) -> bytes:
+    """Convert between Bolt's big-endian coordinates and stored ones. Raises ValueError."""
+    coordinates = array(COORDINATE_FORMATS[coordinate_type])
+    if len(data) % coordinates.itemsize:
+        raise ValueError(f"{len(data)} bytes are no whole number of {coordinate_type} coordinates")
+    coordinates.frombytes(data)
+    coordinates.byteswap()
+    return coordinates.tobytes()
+
+
+def _vector(vector: VectorValue) -> Structure:
+    name = vector.coordinate_type
+    return _structure("V", _COORDINATE_MARKERS[name], _swapped(name, vector.data))
+
+
 _STRUCTURES: Final[dict[type, Callable[[Any], object]]] = {
     Node: _node,
     Relationship: _relationship,
@@ -100,6 +170,8 @@ _STRUCTURES: Final[dict[type, Callable[[Any], object]]] = {
     DateTime: _datetime,
     Duration: lambda value: _structure("E", value.months, value.days, value.seconds, value.nanos),
     Point: lambda value: _structure("X" if len(value.coordinates) == 2 else "Y", *value.order()),
+    VectorValue: _vector,
+    UuidValue: lambda value: UUID(bytes=value.data),
 }
 
 
@@ -116,6 +188,14 @@ def _in_zone(seconds: int, nanos: int, zone: Zone) -> DateTime:
     return zoned(seconds * SECOND_NS + nanos, _zone_of(zone))
 
 
+def _vector_of(marker: bytes, data: bytes) -> VectorValue:
+    if (name := _COORDINATE_TYPES.get(marker)) is None:
+        raise ValueError(f"a vector has the unknown coordinate type {marker[:4].hex().upper()!r}")
+    if len(data) > _VECTOR_BYTES_MAX:  # before it is copied
+        raise ValueError(f"a vector must have at most {DIMENSION_MAX} coordinates")
+    return VectorValue(name, _swapped(name, data))
+
+
 _VALUES: Final[dict[str, tuple[Callable[..., Datum], tuple[type, ...]]]] = {
     "D": (Date, (int,)),
     "t": (LocalTime, (int,)),
@@ -126,6 +206,7 @@ _VALUES: Final[dict[str, tuple[Callable[..., Datum], tuple[type, ...]]]] = {
     "E": (Duration, (int, int, int, int)),
     "X": (Point, (int, float, float)),
     "Y": (Point, (int, float, float, float)),
+    "V": (_vector_of, (bytes, bytes)),
 }
 
 

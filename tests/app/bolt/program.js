@@ -17,6 +17,18 @@ assert.equal(end.properties.lines.toString(), "9007199254740993");
 assert.equal(segments[0].relationship.startNodeElementId, start.elementId);
 assert.equal(summary.counters.updates().nodesCreated, 2);
 
+const embedding = neo4j.vector(Float32Array.of(0.5, -2));
+const id = neo4j.uuid("550e8400-e29b-41d4-a716-446655440000");
+const typed = await driver.executeQuery(
+  `CREATE (c:Chunk {embedding: $embedding, id: $id})
+   RETURN c, c.embedding = vector([0.5, -2], 2, FLOAT32) AND c.id = uuid('${id}') AS equal`,
+  { embedding, id },
+);
+const chunk = typed.records[0].get("c").properties;
+assert.equal(typed.records[0].get("equal"), true);
+assert.deepEqual(chunk.embedding.asTypedArray(), Float32Array.of(0.5, -2));
+assert.ok(neo4j.isUUID(chunk.id) && chunk.id.toString() === id.toString());
+
 const session = driver.session({ fetchSize: 100 });
 await session.executeWrite(async (transaction) => {
   await transaction.run("MATCH (p:Poet) SET p.seen = datetime('2026-07-01T12:00[Europe/Berlin]')");

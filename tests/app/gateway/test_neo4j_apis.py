@@ -257,18 +257,56 @@ async def test_bodies_are_read_as_leniently_as_by_neo4j(served):
 
 
 @pytest.mark.parametrize(
-    ("accept", "is_typed"),
+    ("accept", "chosen"),
     [
-        (f"application/json, {TYPED};q=0.1", False),
-        (f"{TYPED}; q=0", False),
-        ("application/vnd.neo4j.jolt", False),
-        (f"application/json, {TYPED}", True),
-        (f"{TYPED}.v1.2, application/json;q=0.9, {TYPED};q=0.8", True),
-        (f"*/*, {TYPED};q=high", True),
+        (f"application/json, {TYPED};q=0.1", "application/json"),
+        (f"{TYPED}; q=0", "application/json"),
+        ("application/vnd.neo4j.jolt", "application/json"),
+        (f"application/json, {TYPED}", TYPED),
+        (f"{TYPED}.v1.2, application/json;q=0.9, {TYPED};q=0.8", f"{TYPED}.v1.2"),
+        (f"{TYPED}.v1.0, {TYPED}.v1.1+jsonl, {TYPED}.v1.2;q=0.5", f"{TYPED}.v1.1"),
+        (f"*/*, {TYPED};q=high", TYPED),
     ],
 )
-def test_the_weights_of_accept_choose_the_format(accept, is_typed):
-    assert response_type(accept).decode() == (TYPED if is_typed else "application/json")
+def test_the_weights_of_accept_choose_the_format(accept, chosen):
+    assert response_type(accept).decode() == chosen
+
+
+def typed(name, value):
+    return {"$type": name, "_value": value}
+
+
+async def test_vectors_and_uuids_have_the_form_of_each_format(served):
+    _, http = served
+    text = "550e8400-e29b-41d4-a716-446655440000"
+    vector = typed("Vector", {"coordinatesType": "INT8", "coordinates": ["1", "-5"]})
+    floats = typed("Vector", {"coordinatesType": "FLOAT32", "coordinates": ["0.5"]})
+    parameters = {"v": vector, "f": floats, "u": typed("UUID", text)}
+
+    async def answer(accept, parameters=parameters, **fields):
+        body = {"statement": "RETURN $v, $f, $u", "parameters": parameters, **fields}
+        headers = {"content-type": f"{TYPED}.v1.2", "accept": accept}
+        return (await http.post(QUERY, json=body, headers=headers)).json()
+
+    assert (await answer(f"{TYPED}.v1.2"))["data"]["values"] == [list(parameters.values())]
+    assert (await answer("application/json"))["data"]["values"] == [[[1, -5], [0.5], text]]
+    (row,) = (await answer(f"{TYPED}.v1.1"))["data"]["values"]
+    assert [value["$type"] for value in row] == ["Vector", "Vector", "Unsupported"]
+    oldest = await answer(TYPED)
+    original = oldest["data"]["values"][0][0]["_value"]["originalType"]
+    assert original == typed("String", "VECTOR(2, INTEGER8)")
+    assert [it["code"] for it in oldest["notifications"]] == ["Neo.ClientNotification.UnknownType"]
+    silent = await answer(TYPED, notificationsFilter={"minimumSeverityLevel": "OFF"})
+    assert "notifications" not in silent
+
+    both = listed(f"RETURN vector([1, -5], 2, INT8), uuid('{text}')")
+    (result,) = (await http.post(f"{TX}/commit", json=both)).json()["results"]
+    assert result["data"] == [{"row": [[1, -5], text], "meta": [None, None]}]
+
+    for name, coordinates in ("INT8", ["128"]), ("INT8", ["1.5"]), ("INT4", ["1"]), ("INT8", [[]]):
+        wrong = typed("Vector", {"coordinatesType": name, "coordinates": coordinates})
+        (error,) = (await answer(TYPED, {"v": wrong}))["errors"]
+        assert "is not a valid Vector" in error["message"]
 
 
 async def test_urls_have_the_scheme_of_a_trusted_proxy(served):

@@ -13,40 +13,46 @@ from cluster_core.common.scheduling.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import are_plain, are_simple, problem_of
+from cluster_core.graph.model.vectors import COORDINATE_FORMATS, DIMENSION_MAX, VectorValue
 from kotoba_server.gateway.parsing.bodies import Bodies
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON, headers_of, media_type_of
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX
 
-__all__ = ["TYPED", "parameters_from", "read_request", "response_type"]
+__all__ = ["TYPED", "TYPED_MINORS", "parameters_from", "read_request", "response_type"]
 
 
 TYPED: Final = b"application/vnd.neo4j.query"
-_MEDIA_TYPES: Final = frozenset((JSON, TYPED, *(TYPED + b".v1.%d" % minor for minor in range(3))))
+TYPED_MINORS: Final = {**{TYPED + b".v1.%d" % minor: minor for minor in (2, 1, 0)}, TYPED: 0}
+"""The minor version of each media type of typed JSON, newest first."""
+_MEDIA_TYPES: Final = frozenset((JSON, *TYPED_MINORS))
 _LATIN_1: Final = re.compile(rb'charset="?(?:iso-8859-1|us-ascii)\b"?', re.IGNORECASE)
 _WEIGHT: Final = re.compile(r"\bq=([01](?:\.[0-9]*)?)")
 _FIELDS_MAX: Final = 100
 _ITEMS_AT_ONCE: Final = 4_096
 _TEMPORAL_TYPES: Final = "Date", "Time", "LocalTime", "LocalDateTime", "Duration"
+_COORDINATE_TYPES: Final = {name.replace("INTEGER", "INT"): name for name in COORDINATE_FORMATS}
 _POINT: Final = re.compile(r"SRID=(\d{1,9}); ?POINT ?(?:Z ?)?\(([^()]{1,200})\)")
 
 
 def response_type(accept: str) -> bytes:
-    """Choose plain or typed JSON by the weights in an Accept header. Typed JSON wins a tie.
+    """Choose plain or typed JSON by the weights in an Accept header. The newest type wins a tie.
 
     A client that accepts neither gets plain JSON instead of a 406, as RFC 9110 allows.
     """
-    weights = {JSON: 0.0, TYPED: 0.0}
+    weights = dict.fromkeys((*TYPED_MINORS, JSON), 0.0)
     for media_range in accept.split(","):
         name, _, parameters = media_range.strip().partition(";")
         weight = float(found[1]) if (found := _WEIGHT.search(parameters)) else 1.0
-        if TYPED.decode() in name:
-            weights[TYPED] = max(weights[TYPED], weight)
+        if typed := next((known for known in TYPED_MINORS if known.decode() in name), None):
+            weights[typed] = max(weights[typed], weight)
         elif name.rstrip() == JSON.decode():
             weights[JSON] = weight
-    return TYPED if weights[TYPED] and weights[TYPED] >= weights[JSON] else JSON
+    best = max(weights, key=weights.__getitem__)
+    return best if weights[best] else JSON
 
 
 async def read_request[M: BaseModel](
@@ -95,6 +101,8 @@ async def parameters_from(
             value = _untyped(value, where)
         if type(value) is list or type(value) is dict:
             await convert_items(value, where, depth + 1)
+        elif type(value) is VectorValue:
+            await time_slice.spend(value.dimension // 16)
         elif why := problem_of(value):
             raise invalid(where, why)
         return value
@@ -120,6 +128,16 @@ def _point(text: str) -> Point:
     return Point(int(found[1]), *map(float, found[2].split()))
 
 
+def _vector(name: str, coordinates: list[Any]) -> VectorValue:
+    if name not in _COORDINATE_TYPES:
+        raise ValueError(f"its coordinatesType must be one of {', '.join(_COORDINATE_TYPES)}")
+    if len(coordinates) > DIMENSION_MAX:  # before they are parsed
+        raise ValueError(f"it has more than {DIMENSION_MAX} coordinates")
+    parse = float if name.startswith("FLOAT") else int
+    numbers = [parse(item) if type(item) is str else item for item in coordinates]
+    return VectorValue.of(_COORDINATE_TYPES[name], numbers)
+
+
 _FROM_TEXT: Final[dict[str, Callable[[str], Datum]]] = {
     "String": str,
     "Integer": int,
@@ -128,6 +146,7 @@ _FROM_TEXT: Final[dict[str, Callable[[str], Datum]]] = {
         text if "=" in text else text + "=" * (-len(text) % 4), validate=True
     ),
     "Point": _point,
+    "UUID": UuidValue.parse,
     **{name: partial(from_text, name.lower()) for name in _TEMPORAL_TYPES},
     **dict.fromkeys(
         ("DateTime", "OffsetDateTime", "ZonedDateTime"), partial(from_text, "datetime")
@@ -152,4 +171,12 @@ def _untyped(typed: Any, where: str) -> Any:
                 return _FROM_TEXT[name](text)
             except ValueError as error:
                 raise invalid(where, f"is not a valid {name}: {error!s:.200}") from None
+        case {
+            "$type": "Vector",
+            "_value": {"coordinatesType": str(name), "coordinates": list(items)},
+        }:
+            try:
+                return _vector(name, items)
+            except ValueError as error:
+                raise invalid(where, f"is not a valid Vector: {error!s:.200}") from None
     raise invalid(where, 'must be a typed value like {"$type": "Integer", "_value": "1"}')

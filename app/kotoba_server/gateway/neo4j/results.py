@@ -13,6 +13,7 @@ from cluster_core.cypher.values import Datum, Node, Relationship
 from cluster_core.graph.model.cid import cid_text
 from kotoba_server.gateway.neo4j import values
 from kotoba_server.gateway.rendering.nested_json import Write, check_size, separated, write_nested
+from kotoba_server.gateway.transaction_options import NotificationFilter
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, PlanStep
@@ -99,21 +100,24 @@ def _query_plan_fields(step: PlanStep, is_root: bool) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class QueryFormat:
-    is_typed: bool
+    typed: values.TypedWriter | None
+    """None for plain JSON."""
     has_counters: bool
+    wanted: NotificationFilter
 
     def head(self, columns: Sequence[str]) -> bytes:
         return b'"data":{"fields":%b,"values":[' % dumps(columns)
 
     async def row(self, row: list[Datum], out: Output) -> None:
-        await out.array(b"", row, values.write_typed if self.is_typed else values.write_plain)
+        await out.array(b"", row, self.typed.write if self.typed else values.write_plain)
 
     def tail(self, last: CypherResult | None) -> bytes:
         summary: dict[str, Any] = {}
         if last and self.has_counters:
             summary["counters"] = {to_camel(name): it for name, it in _counters(last).items()}
-        if last and last.notifications:
-            summary["notifications"] = to_builtins(last.notifications)
+        own = self.wanted.select(self.typed.placeholders.take_notifications()) if self.typed else []
+        if last and (notifications := [*last.notifications, *own]):
+            summary["notifications"] = to_builtins(notifications)
         if last and last.plan:
             key = "queryPlan" if last.plan.rows is None else "profiledQueryPlan"
             summary[key] = _plan(last.plan, _query_plan_fields)

@@ -15,15 +15,18 @@ from cluster_core.graph.model.cid import cid_text
 from cluster_core.graph.model.entities import Edge, Vertex
 from cluster_core.graph.model.spatial import SYSTEMS, Point
 from cluster_core.graph.model.temporal import DateTime, Temporal
+from cluster_core.graph.model.uuids import UuidValue
+from cluster_core.graph.model.vectors import VectorValue
+from kotoba_server.gateway.neo4j.placeholders import Placeholders
 from kotoba_server.gateway.rendering.nested_json import json_list, json_map
 
 __all__ = [
+    "TypedWriter",
     "items_of",
     "write_graph_element",
     "write_meta",
     "write_plain",
     "write_row",
-    "write_typed",
 ]
 
 _Items = Iterator[Datum] | None
@@ -36,6 +39,8 @@ _TYPE_NAMES: Final = {
     "Link": "String",
     "bytes": "Base64",
     "dict": "Map",
+    "VectorValue": "Vector",
+    "UuidValue": "UUID",
 }
 """By the name of the Python class. Any other has that name, with a capital."""
 
@@ -80,6 +85,8 @@ def _text(value: Datum) -> str:
     if type(value) is Point:
         coordinates = " ".join(map(text_of, value.coordinates))
         return f"SRID={value.srid};POINT {'Z ' * (len(value.coordinates) == 3)}({coordinates})"
+    if type(value) is UuidValue:
+        return str(value)
     return b64encode(value).decode() if type(value) is bytes else text_of(value)
 
 
@@ -111,12 +118,37 @@ def write_plain(value: Datum, out: bytearray) -> _Items:
         return _element(_record(value), _identity(_record(value), _PLAIN_KEYS), "properties", out)
     elif (items := _container(value, out)) is not None:
         return items
+    elif type(value) is VectorValue:
+        out += dumps(value.to_list())
     else:
         out += dumps(_text(value).partition("[")[0])  # a zone's name is left out
     return None
 
 
-def write_typed(value: Datum, out: bytearray) -> _Items:
+class TypedWriter:
+    """Writes typed JSON of version 1.``minor``. Vectors came with 1.1, and UUIDs with 1.2."""
+
+    def __init__(self, minor: int) -> None:
+        self._minor = minor
+        self.placeholders: Final = Placeholders(*(() if minor else (VectorValue, UuidValue)))
+
+    def write(self, value: Datum, out: bytearray) -> _Items:
+        if type(value) in self.placeholders.unknown:
+            value = self.placeholders.replace(value)
+        elif type(value) is UuidValue and self._minor < 2:
+            out += dumps({"$type": "Unsupported", "_value": "A UUID needs typed JSON v1.2."})
+            return None
+        return _write_typed(value, out)
+
+
+def _typed_content(value: Datum) -> object:
+    if type(value) is VectorValue:
+        name = value.coordinate_type.replace("INTEGER", "INT")
+        return {"coordinatesType": name, "coordinates": list(map(text_of, value.to_list()))}
+    return value if value is None or type(value) is bool else _text(value)
+
+
+def _write_typed(value: Datum, out: bytearray) -> _Items:
     name = type(value).__name__
     name = _TYPE_NAMES.get(name) or name[0].upper() + name[1:]
     if type(value) is DateTime:
@@ -128,7 +160,7 @@ def write_typed(value: Datum, out: bytearray) -> _Items:
         items = _container(value, out)
     if items is not None:
         return _followed(items, out, b"}")
-    out += dumps(value if value is None or type(value) is bool else _text(value)) + b"}"
+    out += dumps(_typed_content(value)) + b"}"
     return None
 
 

@@ -27,8 +27,15 @@ from kotoba_server.gateway.access.proxies import root_url
 from kotoba_server.gateway.affinity import AFFINITY
 from kotoba_server.gateway.neo4j.errors import TransactionNotFound, error_json, errors_response
 from kotoba_server.gateway.neo4j.exchange import Exchange
-from kotoba_server.gateway.neo4j.requests import TYPED, parameters_from, read_request, response_type
+from kotoba_server.gateway.neo4j.requests import (
+    TYPED,
+    TYPED_MINORS,
+    parameters_from,
+    read_request,
+    response_type,
+)
 from kotoba_server.gateway.neo4j.results import QueryFormat, TransactionalFormat
+from kotoba_server.gateway.neo4j.values import TypedWriter
 from kotoba_server.gateway.parsing.parameter_memory import Allocation
 from kotoba_server.gateway.parsing.requests import JSON
 from kotoba_server.gateway.problems import ClientGone, invalid, presentable
@@ -83,7 +90,9 @@ async def _query(
                 number = exchange.begin(is_implicit=query.tx_type == "IMPLICIT")
                 stack.enter_context(exchange.transaction(number))
             if query.statement:
-                form = QueryFormat(media_type == TYPED, bool(query.include_counters))
+                typed = None if media_type == JSON else TypedWriter(TYPED_MINORS[media_type])
+                wanted = exchange.executor.options.notifications
+                form = QueryFormat(typed, bool(query.include_counters), wanted)
                 await exchange.write(query.statement, parameters, form)
             if step == "commit":
                 await exchange.executor.commit()

@@ -6,4 +6,17 @@
     <version>0</version>
   </parent>
   <artifactId>boot4</artifactId>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-compiler-plugin</artifactId>
+        <configuration>
+          <compileSourceRoots>
+            <root>${project.basedir}/../src</root>
+            <root>${project.basedir}/src</root>
+          </compileSourceRoots>
+        </configuration>
+      </plugin>
+    </plugins>
+  </build>
 </project>
