@@ -2,10 +2,10 @@
 
 import { Written } from "kotoba-client/json";
 import { parseExactly } from "./exact.js";
-import { isOpen, lineOf, TEMPORAL } from "./json.js";
+import { isOpen, lineOf, TEXTUAL } from "./json.js";
 
-/** JSON stands for all other values, such as points and bytes. */
-export const TYPES = ["string", "integer", "float", "boolean", "list", ...TEMPORAL, "JSON"];
+/** JSON stands for all other values, such as points, vectors and bytes. */
+export const TYPES = ["string", "integer", "float", "boolean", "list", ...TEXTUAL, "JSON"];
 
 export interface Field {
   readonly id: number;
@@ -20,7 +20,7 @@ export interface Field {
 export function fieldOf(id: number, name: string, stored: unknown): Field {
   const isQuoted = typeof stored === "string" && stored.includes("\r"); // a browser would drop it
   const type = isQuoted ? "JSON" : typeOf(stored);
-  const plain = type === "string" ? stored : temporalOf(stored)?.[1];
+  const plain = type === "string" ? stored : textualOf(stored)?.[1];
   return { id, name, text: String(plain ?? lineOf(stored)), type, stored };
 }
 
@@ -31,7 +31,7 @@ export function typeOfField({ text, type }: Field): string {
 /** Returns the exact value of a field. Throws a RangeError if its text is not of its type. */
 export function valueOf({ name, text, type, stored }: Field): unknown {
   if (type === "string") return text;
-  if (type !== undefined && TEMPORAL.includes(type)) return { "/": { [type]: text.trim() } };
+  if (type !== undefined && TEXTUAL.includes(type)) return { "/": { [type]: text.trim() } };
   const entered = parsed(text);
   if (type === undefined) return entered ?? text;
   const value =
@@ -53,13 +53,13 @@ function typeOf(value: unknown): string {
   if (typeof value === "number") return Number.isInteger(value) ? "integer" : "float";
   if (typeof value === "bigint") return "integer";
   if (typeof value === "string" || typeof value === "boolean") return typeof value;
-  return Array.isArray(value) ? "list" : (temporalOf(value)?.[0] ?? "JSON");
+  return Array.isArray(value) ? "list" : (textualOf(value)?.[0] ?? "JSON");
 }
 
-/** Returns the type and the text of a temporal value. */
-function temporalOf(value: unknown): [string, unknown] | undefined {
+/** Returns the type and the text of a temporal value or a UUID. */
+function textualOf(value: unknown): [string, unknown] | undefined {
   const tagged = isOpen(value) && "/" in value ? value["/"] : undefined;
-  return Object.entries(isOpen(tagged) ? tagged : {}).find(([type]) => TEMPORAL.includes(type));
+  return Object.entries(isOpen(tagged) ? tagged : {}).find(([type]) => TEXTUAL.includes(type));
 }
 
 function asFloat(value: unknown): unknown {

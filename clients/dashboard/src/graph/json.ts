@@ -1,8 +1,10 @@
 /** JSON pretty-printing. Preserves values that `JSON` would corrupt. */
 
+import type { Vector, VectorCoordinates } from "kotoba-client";
 import { toJson, Written } from "kotoba-client/json";
 
 const WIDTH = 88;
+const COORDINATES_MAX = 8;
 
 /** Formats a value, on one line if it fits. */
 export function textOf(value: unknown, indent = "", width = WIDTH): string {
@@ -33,21 +35,47 @@ export function valueText(value: unknown): string {
   return typeof value === "string" ? value : (typedText(value) ?? lineOf(value));
 }
 
-export const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
+const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
+/** The types whose JSON is `{"/": {<type>: <text>}}`. */
+export const TEXTUAL = [...TEMPORAL, "uuid"];
 
-/** Formats a temporal value, a point, or a list of them. Returns undefined for other values. */
+/** Formats a temporal value, UUID, point or vector, or a list of them; else returns undefined. */
 export function typedText(value: unknown): string | undefined {
   if (Array.isArray(value)) {
     const texts = value.map(typedText);
     return texts.length && !texts.includes(undefined) ? `[${texts.join(", ")}]` : undefined;
   }
+  if (isVector(value)) return vectorText(value["/"].vector);
   if (!isOpen(value) || !("/" in value) || !isOpen(value["/"])) return undefined;
   const [kind = "", content] = fieldsOf(value["/"])[0] ?? [];
   if (kind === "point" && isOpen(content)) {
     const fields = fieldsOf(content).map(([name, one]) => `${name}: ${lineOf(one)}`);
     return `point({${fields.join(", ")}})`;
   }
-  return TEMPORAL.includes(kind) ? String(content) : undefined;
+  return TEXTUAL.includes(kind) ? String(content) : undefined;
+}
+
+export function isVector(value: unknown): value is Vector {
+  return isOpen(value) && "/" in value && isOpen(value["/"]) && "vector" in value["/"];
+}
+
+/** Formats a vector as Cypher builds it, but abbreviates a long one. */
+function vectorText({ type, values }: VectorCoordinates): string {
+  const isLong = values.length > COORDINATES_MAX;
+  const shown = values
+    .slice(0, isLong ? COORDINATES_MAX / 2 : undefined)
+    .map((value) => (type === "FLOAT32" ? float32Text(value) : lineOf(value)));
+  return `vector([${shown.join(", ")}${isLong ? ", …" : ""}], ${values.length}, ${type})`;
+}
+
+/** Returns the fewest digits that round to the same 32 bits: 0.1 for 0.10000000149011612. */
+function float32Text(value: unknown): string {
+  const exact = Number(lineOf(value));
+  for (let digits = 1; digits <= 9; digits++) {
+    const short = Number(exact.toPrecision(digits));
+    if (short !== exact && Math.fround(short) === exact) return String(short);
+  }
+  return lineOf(value);
 }
 
 /** True for an integer or a finite float. */

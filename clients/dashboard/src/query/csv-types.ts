@@ -4,7 +4,7 @@
  */
 
 import { toJson } from "kotoba-client/json";
-import { isNumber, isOpen, lineOf, typedText, valueText } from "../graph/json.js";
+import { isNumber, isOpen, isVector, lineOf, typedText, valueText } from "../graph/json.js";
 
 type Rows = readonly (readonly unknown[])[];
 
@@ -50,12 +50,13 @@ export function typedHeader(names: string[], rows: Rows): { header: string[]; ki
 export function storable(value: unknown): unknown {
   const items: unknown[] = Array.isArray(value) ? value : [value];
   const isScalar = (item: unknown) => !isOpen(item) || Object.keys(item).join() === "/";
-  return items.every(isScalar) ? (value ?? null) : lineOf(value);
+  const hasVectorItem = Array.isArray(value) && value.some(isVector);
+  return items.every(isScalar) && !hasVectorItem ? (value ?? null) : lineOf(value);
 }
 
 export function cellOf(value: unknown, kind?: string): string {
   if (value === null) return "";
-  if (kind === "json") return toJson(value);
+  if (kind === "json" || isVector(value)) return toJson(value);
   const text = [value].flat().map(valueText).join(";");
   return kind === "escaped" && (FRAGILE.test(text) || text[0] === "'") ? `'${text}` : text;
 }
@@ -72,7 +73,7 @@ function kindOf(value: unknown): string {
     return value.includes("\0") ? "json" : FRAGILE.test(value) ? "escaped" : "string";
   if (typeof value === "boolean") return "bool";
   if (isNumber(value)) return /^-?\d+$/.test(valueText(value)) ? "int" : "float";
-  if (value === null || FRAGILE.test(cellOf(value))) return "json";
+  if (value === null || isVector(value) || FRAGILE.test(cellOf(value))) return "json";
   if (!Array.isArray(value))
     return typedText(value) ? Object.keys((value as { "/": object })["/"]).join() : "json";
   const [kind, other] = new Set(value.map(kindOf));
