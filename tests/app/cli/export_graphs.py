@@ -8,7 +8,7 @@ from typing import Any
 
 import pyarrow.parquet as pq
 
-from kotoba_client import Link, Point, Temporal
+from kotoba_client import Link, Point, Temporal, Uuid, Vector
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 
 VALUES = [
@@ -25,6 +25,9 @@ VALUES = [
     Temporal("duration", "P1M2DT3S"),
     *(nan, inf, -inf, [1.0, nan], [inf, -inf, 1.0], [-inf]),
 ]
+ID = Uuid("550e8400-e29b-41d4-a716-446655440000")
+NEW_VALUES = [ID, Vector([-0.1, 2], "FLOAT32"), Vector([1], "INTEGER8"), Vector([2.0], "FLOAT64")]
+"""Those that the previous release cannot store."""
 NAMES = [
     "=x",
     " a ",

@@ -7,7 +7,7 @@ import orjson
 
 from kotoba_client import Point, Temporal
 from kotoba_client.values import to_json
-from tests.app.cli.export_graphs import NAMES, VALUES
+from tests.app.cli.export_graphs import ID, NAMES, NEW_VALUES, VALUES
 
 _PLAIN_NAMES = ["p.name", "count(*)", "id", "label", "source", "target", "n + 1", "p1", "version"]
 _ODD_NAMES = [*NAMES, "a:b", "1", "f(a, b)", "[x IN l | x]", "# a", "a;b", "-x", "'a'", "a@b"]
@@ -30,7 +30,9 @@ _RARE = [
         Temporal("datetime", f"2020-01-02T03:04{zone}")
         for zone in ("Z", "Z[UTC]", "+02:00", "+01:00[Europe/Oslo]", "+09:00[Asia/Tokyo]")
     ],
-    *([value] for value in VALUES),
+    NEW_VALUES,
+    [[ID, ID]],
+    *([value] for value in (*VALUES, *NEW_VALUES)),
     *([[value, value]] for value in VALUES if type(value) is not list),
 ]
 

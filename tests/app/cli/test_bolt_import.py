@@ -39,7 +39,9 @@ CREATE (a:Person:`odd ``label`` \u0060 é` {
     mean: datetime('1880-01-01T00:00:00[Europe/Berlin]'),
     duration: duration('P1M-2DT-3.000000004S'), flat: point({x: 1, y: 2}),
     places: [point({longitude: 1, latitude: 2, height: 3})], dates: [date('2020-02-29')],
-    floats: [0.1, 2.0], texts: ['a', ''], gap: NaN, limits: [-Infinity, NaN, Infinity]
+    floats: [0.1, 2.0], texts: ['a', ''], gap: NaN, limits: [-Infinity, NaN, Infinity],
+    embedding: vector([0.1, -2], 2, FLOAT32), codes: vector([-128, 1], 2, INTEGER8),
+    uuid: uuid('550e8400-e29b-41d4-a716-446655440000'), uuids: [uuid()]
 }), (b), (c:Person {id: 1}),
 (a)-[:`odd type` {at: datetime('2020-01-01T00:00Z')}]->(a),
 (a)-[:KNOWS]->(b), (a)-[:KNOWS]->(b), (b)-[:KNOWS {since: 1}]->(c)

@@ -161,3 +161,36 @@ def test_invalid_options_of_a_point_column_are_refused(text: str) -> None:
 def test_an_invalid_point_is_refused(field: str) -> None:
     with pytest.raises(BadValue):
         value_of(parse_column("a:point"), field, ";")
+
+
+BYTES = "v:vector{coordinateType:byte,dimensions:2}"
+
+
+@pytest.mark.parametrize("field", ["1;-2", " 1 ; -2 ", "[1, -2]", "[1 -2]", [1, -2], [1.0, -2.0]])
+def test_a_vector_is_delimited_bracketed_or_a_list(field: Any) -> None:
+    vector = {"/": {"vector": {"type": "INTEGER8", "values": [1, -2]}}}
+    assert value_of(parse_column(BYTES), field, ";") == vector
+
+
+@pytest.mark.parametrize("field", ["1", "1;2;3", "1;128", "1;2.5", "1;", [1, None], [True, 1], 7])
+def test_a_vector_must_fit_its_header(field: Any) -> None:
+    with pytest.raises(BadValue):
+        value_of(parse_column(BYTES), field, ";")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "v:vector",
+        "v:vector{dimensions:2}",
+        "v:vector{coordinateType:float}",
+        "v:vector{coordinateType:half,dimensions:2}",
+        "v:vector{coordinateType:float,dimensions:4097}",
+        "v:vector[]{coordinateType:float,dimensions:2}",
+        "v:float{dimensions:2}",
+        "v:ID{id-type:vector}",
+    ],
+)
+def test_a_vector_column_needs_its_coordinate_type_and_dimensions(text: str) -> None:
+    with pytest.raises(BadColumn):
+        parse_column(text)

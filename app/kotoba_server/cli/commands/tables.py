@@ -14,7 +14,15 @@ from rich.text import Text
 from kotoba_client.temporal import KINDS
 from kotoba_server.connection.database import cluster_program
 
-__all__ = ["print_events_line", "print_result", "print_rows", "print_status", "print_usage", "size"]
+__all__ = [
+    "print_events_line",
+    "print_result",
+    "print_rows",
+    "print_status",
+    "print_usage",
+    "size",
+    "vector_text",
+]
 
 _STATE_STYLE: Final = {"active": "green", "suspected": "yellow", "failed": "red"}
 _DISK_STYLE: Final = {"ok": "green", "nearly_full": "yellow"}
@@ -246,12 +254,19 @@ def _text_of(value: Any) -> str:
     if isinstance(value, dict) and isinstance(value.get("/"), str):
         return str(value["/"])
     if isinstance(value, dict) and isinstance(typed := value.get("/"), dict):
-        for name in typed.keys() & {*KINDS, "float"}:
+        for name in typed.keys() & {*KINDS, "float", "uuid"}:
             return str(typed[name])
         if "point" in typed:
             fields = ", ".join(f"{name}: {number}" for name, number in typed["point"].items())
             return f"point({{{fields}}})"
+        if "vector" in typed:
+            return vector_text(typed["vector"])
     return orjson.dumps(value).decode()
+
+
+def vector_text(vector: dict[str, Any]) -> str:
+    """Format the content of a vector's JSON as the Cypher expression that builds it."""
+    return f"vector({vector['values']}, {len(vector['values'])}, {vector['type']})"
 
 
 def _entity_name(item: Any) -> str:

@@ -17,6 +17,7 @@ from kotoba_server.cli.exports.properties import (
     delimited_cell,
     delimited_kind,
     is_plain_item,
+    is_vector,
     json_header,
     json_text,
     kind_of,
@@ -105,7 +106,10 @@ class DelimitedTable(_Table):
 
 
 class ParquetTable(_Table):
-    """Parquet. A type that Arrow cannot hold exactly is text, and is declared in the header."""
+    """Parquet. A type that Arrow cannot hold exactly is text, and is declared in the header.
+
+    Vectors are declared too, and are lists of their coordinate type.
+    """
 
     _UNIFORM = (int, float, bool, str)
 
@@ -172,7 +176,7 @@ class ParquetTable(_Table):
             return None
         if kind == JSON:
             return json_text(value)
-        if name not in self._as_text:
+        if name not in self._as_text or is_vector(value):
             return value_from_json(value)
         return list(map(plain_text, value)) if type(value) is list else plain_text(value)
 

@@ -1,7 +1,7 @@
 """A Cypher result as a Parquet file that imports unchanged.
 
 A column has its type from :mod:`kotoba_client.arrow`, unless an import would then change a value.
-It is then text of the extension type ``arrow.opaque``, as in :mod:`kotoba_client.exact_arrow`.
+It then has the extension type ``arrow.opaque``, as in :mod:`kotoba_client.exact_arrow`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,20 +12,22 @@ import pyarrow as pa
 
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES
 from kotoba_client.cypher import row_from_json
-from kotoba_client.foreign_types import VENDOR, fixed_offset
+from kotoba_client.exact_arrow import opaque_array
+from kotoba_client.foreign_types import OPAQUE_VECTORS, fixed_offset
 from kotoba_server.arrow_batches import BatchSchema
 from kotoba_server.cli.exports.parquet import write_parquet
 from kotoba_server.cli.exports.properties import (
     JSON,
     delimited_cell,
     is_property,
+    is_vector,
     kind_of,
     plain_text,
 )
 
 __all__ = ["ParquetResult"]
 
-_TEXT_KINDS: Final = frozenset({"link", *TEMPORAL_TYPES})
+_TEXT_KINDS: Final = frozenset({"link", "uuid", *TEMPORAL_TYPES})
 """The types whose opaque text is not JSON."""
 
 
@@ -38,6 +40,8 @@ class _Column:
     has_scalars: bool = False
     has_only_properties: bool = True
     is_inexact: bool = False
+    opaque_vector: str | None = None
+    """The opaque type of the last vector."""
 
     def observe(self, value: Any) -> None:
         if not is_property(value):
@@ -54,7 +58,9 @@ class _Column:
         if item is None:
             return
         self.kinds.add(kind := kind_of(item))
-        if kind == "datetime":  # A timestamp has one zone, and no other offset than that of UTC.
+        if is_vector(item):
+            self.opaque_vector = OPAQUE_VECTORS[item["/"]["vector"]["type"]]
+        elif kind == "datetime":  # A timestamp has one zone, and no other offset than that of UTC.
             text = plain_text(item)
             self.zones.add(zone := text.partition("[")[2].removesuffix("]"))
             self.is_inexact |= fixed_offset(zone) is not None if zone else not text.endswith("Z")
@@ -71,7 +77,7 @@ class _Column:
             return None
         if is_mixed or (is_changed and (self.has_lists or not self.kinds <= _TEXT_KINDS)):
             return JSON
-        return next(iter(self.kinds)) if is_changed else None
+        return next(iter(self.kinds)) if is_changed else self.opaque_vector
 
 
 class ParquetResult:
@@ -92,13 +98,16 @@ class ParquetResult:
         fields = self._schema.batch([]).schema
         names = map(_Column.opaque_name, self._columns, fields.types)
         opaque = {place: name for place, name in enumerate(names) if name}
+        texts = {place for place, name in opaque.items() if name not in OPAQUE_VECTORS.values()}
 
         def converted(rows: list[list[Any]]) -> Any:
             batch = self._schema.batch(list(map(row_from_json, rows)))
             for place, name in opaque.items():
-                texts = pa.array([delimited_cell(row[place], name) for row in rows], pa.string())
-                array = pa.ExtensionArray.from_storage(pa.opaque(pa.string(), name, VENDOR), texts)
-                batch = batch.set_column(place, fields.names[place], array)
+                storage = batch.column(place)
+                if place in texts:
+                    cells = [delimited_cell(row[place], name) for row in rows]
+                    storage = pa.array(cells, pa.string())
+                batch = batch.set_column(place, fields.names[place], opaque_array(storage, name))
             return batch
 
         write_parquet(stream, converted([]).schema, map(converted, batches))
@@ -106,5 +115,5 @@ class ParquetResult:
         return [
             f"column {name!r} is written as text, because no Parquet type holds all its values"
             for place, name in enumerate(fields.names)
-            if place in opaque or name in as_text
+            if place in texts or name in as_text
         ]

@@ -7,7 +7,7 @@ from typing import Any, Final
 import orjson
 
 from cluster_core.common.spreadsheets import is_formula
-from kotoba_server.importer.model.columns import PANDAS_INDEX, Column, parse_column
+from kotoba_server.importer.model.columns import PANDAS_INDEX, Column, parse_column, vector_type
 
 __all__ = [
     "JSON",
@@ -19,6 +19,7 @@ __all__ = [
     "is_plain_item",
     "is_plain_name",
     "is_property",
+    "is_vector",
     "json_header",
     "json_text",
     "kind_of",
@@ -45,14 +46,23 @@ def kind_of(value: Any) -> str:
     if type(value) is dict:
         if value == _NAN:
             return JSON
+        if is_vector(value):
+            vector = value["/"]["vector"]
+            return vector_type(vector["type"], len(vector["values"]))
         return "link" if type(value["/"]) is str else str(next(iter(value["/"])))
     return _SCALARS.get(type(value), JSON)
+
+
+def is_vector(value: Any) -> bool:
+    return type(value) is dict and type(tagged := value.get("/")) is dict and "vector" in tagged
 
 
 def is_property(value: Any) -> bool:
     """Test whether a property can hold the value: it is no element, path, map or nested list."""
     if type(value) is list:
-        return not any(type(item) is list or not is_property(item) for item in value)
+        return not any(
+            type(item) is list or is_vector(item) or not is_property(item) for item in value
+        )
     if type(value) is dict:
         return value.keys() == {"/"} and kind_of(value) not in ("node", "edge", "path", "map")
     return True
@@ -67,6 +77,8 @@ def plain_text(value: Any) -> str:
     match value["/"]:
         case {"point": fields}:
             return f"{{{', '.join(f'{name}: {number}' for name, number in fields.items())}}}"
+        case {"vector": vector}:  # In brackets, since a spreadsheet takes -1;2 for a formula.
+            return json_text(vector["values"])
         case {"bytes": text}:
             return str(text + "=" * (-len(text) % 4))
         case dict(tagged):

@@ -9,7 +9,7 @@ from rich.console import Console
 from rich.text import Text
 
 from cluster_core.common.cypher_names import backticked
-from kotoba_server.cli.commands.tables import print_rows
+from kotoba_server.cli.commands.tables import print_rows, vector_text
 from kotoba_server.cli.commands.views import table
 
 __all__ = ["literal", "print_answer", "print_table", "quoted_name"]
@@ -145,5 +145,7 @@ _TYPED: Final[dict[str, Any]] = {
     "path": _path,
     "map": _map,
     "point": lambda fields: f"point({_map(fields)})",
+    "vector": vector_text,
+    "uuid": lambda text: f'uuid("{text}")',
     "bytes": lambda text: f"bytes({text})",
 }

@@ -131,7 +131,7 @@ def _constraint(row: Mapping[str, Any], _remarks: list[str]) -> Definition:
     if requirement == "::":
         if not _PROPERTY_TYPE.fullmatch(property_type := str(row.get("propertyType"))):
             raise _Unsupported(f"the property type {property_type} is not supported")
-        requirement += f" {property_type.replace('UUID', 'STRING')}"
+        requirement += f" {property_type}"
     target = f"FOR {_pattern(row)} REQUIRE ({_properties(row)}) IS {requirement}"
     statement = f"CREATE CONSTRAINT $name IF NOT EXISTS {target}"
     return Definition("constraint", _name(row), statement, _scope(row))

@@ -5,9 +5,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from neo4j.vector import Vector
-
 from cluster_core.cypher.errors import CypherError
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import problem_of, value_to_json
 from kotoba_server.bolt.framing import Violation
 from kotoba_server.bolt.packstream import Structure
@@ -30,21 +29,19 @@ def _decoded(tag: int, *fields: object) -> object:
 
 
 DECODERS: Final[dict[bytes, Callable[..., object]]] = {
-    bytes([tag]): partial(_decoded, tag) for tag in b"DtTdIiFfEXY"
+    bytes([tag]): partial(_decoded, tag) for tag in b"DtTdIiFfEXYV"
 }
-"""Decoders of temporal values and points, by the tag of their Bolt structure. The driver's own
-types end at the years 1 and 9999, and round offsets to minutes.
+"""Decoders of temporal values, points and vectors, by the tag of their Bolt structure. The driver's
+own temporal types end at the years 1 and 9999, and round offsets to minutes.
 """
 
 
 def json_of(value: Any) -> Any:
     """Return the JSON of a value that is not null, or :class:`Unstorable`."""
-    if isinstance(value, Vector):
-        value = value.to_native()
-    elif type(value) is UUID:
-        return str(value)
+    if type(value) is UUID:
+        value = UuidValue(value.bytes)
     elif type(value) is list and UUID in map(type, value):
-        value = [str(item) if type(item) is UUID else item for item in value]
+        value = [UuidValue(item.bytes) if type(item) is UUID else item for item in value]
     for item in value if type(value) is list else (value,):
         if type(item) is Unstorable:
             return item

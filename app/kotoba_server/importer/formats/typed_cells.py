@@ -5,7 +5,7 @@ from typing import Any
 
 from cluster_core.files.errors import Unreadable
 from cluster_core.files.unpacking import Stream
-from kotoba_server.importer.model.columns import BadValue, Column
+from kotoba_server.importer.model.columns import VECTOR, BadValue, Column
 from kotoba_server.importer.model.content import Batch, Cells
 from kotoba_server.importer.model.rows import BadRow
 
@@ -20,7 +20,7 @@ def require_no_gzip(raw: Stream, what: str) -> None:
 
 def for_column(column: Column, value: Any) -> Any:
     """Convert a value to text if the column declares a type, which then applies as in CSV."""
-    if column.kind is None or value is None or isinstance(value, str):
+    if column.kind in (None, VECTOR) or value is None or isinstance(value, str):
         return value
     if isinstance(value, list):
         if not column.is_list:

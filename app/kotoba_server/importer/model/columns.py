@@ -25,7 +25,9 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.graph.model.cid import parse_any_cid
 from cluster_core.graph.model.spatial import Point, system_named
 from cluster_core.graph.model.temporal import TEMPORAL_TYPES, from_text
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import INT_MAX, INT_MIN, value_to_json
+from cluster_core.graph.model.vectors import DIMENSION_MAX, VectorValue
 from kotoba_server.connection.json_input import BadJson, read_json
 from kotoba_server.importer.model.bracketed_lists import bracketed_items
 from kotoba_server.importer.model.nested_values import is_nested, json_text
@@ -49,6 +51,7 @@ __all__ = [
     "INT_KEY",
     "NUMBER_OR_TEXT",
     "PANDAS_INDEX",
+    "VECTOR",
     "BadColumn",
     "BadValue",
     "Column",
@@ -59,6 +62,7 @@ __all__ = [
     "parse_column",
     "value_of",
     "values_of",
+    "vector_type",
 ]
 
 Role = Literal["property", "id", "label", "start", "end", "type", "ignore", "blank"]
@@ -75,6 +79,17 @@ INT_KEY: Final = "integer or text"
 """The type of a key that also has other values, for a property that holds integers elsewhere."""
 FLOAT_KEY: Final = "float or text"
 """The same for a property that holds floats elsewhere."""
+
+VECTOR: Final = "vector"
+_COORDINATE_TYPES: Final = {
+    "byte": "INTEGER8",
+    "short": "INTEGER16",
+    "int": "INTEGER32",
+    "long": "INTEGER64",
+    "float": "FLOAT32",
+    "double": "FLOAT64",
+}
+_COORDINATE_NAMES: Final = {stored: name for name, stored in _COORDINATE_TYPES.items()}
 
 _ROLES: Final[dict[str, Role]] = {
     "ID": "id",
@@ -142,6 +157,9 @@ class Column:
     """The coordinate reference system of points that state none."""
     zone: str = ""
     """The time zone of times that state none."""
+    coordinate_type: str = ""
+    dimension: int = 0
+    """These two are the type of vectors."""
     label: str = ""
     """A label that an id column gives to every node."""
     notation: Notation = _UNKNOWN_NOTATION
@@ -162,8 +180,22 @@ def name_in(text: str) -> str:
 
 def parse_column(text: str) -> Column:
     """Parse one field of a header. Raises BadColumn."""
+    column = _without_options(_OPTIONS.sub(r"\1", text.strip()))
     if options := _OPTIONS.search(text.strip()):
-        return _with_options(parse_column(_OPTIONS.sub(r"\1", text.strip())), text, options[2])
+        column = _with_options(column, text, options[2])
+    if column.kind == VECTOR and (
+        column.is_list or not (column.coordinate_type and column.dimension)
+    ):
+        raise BadColumn(f"{text!r}: the type of a vector is like {vector_type('FLOAT32', 384)}")
+    return column
+
+
+def vector_type(coordinate_type: str, dimension: int) -> str:
+    """Return the type of such vectors in a header."""
+    return f"{VECTOR}{{coordinateType:{_COORDINATE_NAMES[coordinate_type]},dimensions:{dimension}}}"
+
+
+def _without_options(text: str) -> Column:
     if text.strip() in _GREMLIN:
         return Column(_GREMLIN[text.strip()])
     name, colon, rest = (part.strip() for part in text.rpartition(":"))
@@ -181,7 +213,7 @@ def parse_column(text: str) -> Column:
             raise BadColumn(f"{text!r}: only :ID, :START_ID and :END_ID have a space")
         return Column(role, name or None, space=space or "")
     kind = _ALIASES.get(kind.lower(), kind.lower())
-    if kind not in _CONVERSIONS or space not in _CARDINALITIES:
+    if kind not in (*_CONVERSIONS, VECTOR) or space not in _CARDINALITIES:
         raise _unknown(text, rest)
     if not name:
         raise BadColumn(f"{text!r} has a type but no name")
@@ -211,21 +243,29 @@ def _with_option(column: Column, key: str, value: str) -> Column:
     if key == "timezone" and column.kind in ("time", "datetime"):
         from_text("datetime", "2000-01-01T00:00" + (value if value[:1] in "+-" else f"[{value}]"))
         return replace(column, zone=value)
+    if key == "coordinatetype" and column.kind == VECTOR:
+        if value.lower() not in _COORDINATE_TYPES:
+            raise ValueError(f"the coordinate types are {', '.join(_COORDINATE_TYPES)}")
+        return replace(column, coordinate_type=_COORDINATE_TYPES[value.lower()])
+    if key == "dimensions" and column.kind == VECTOR:
+        if not (value.isdecimal() and 0 < int(value) <= DIMENSION_MAX):
+            raise ValueError(f"a vector has 1 to {DIMENSION_MAX} dimensions")
+        return replace(column, dimension=int(value))
     if key == "id-type" and column.role in _WITH_SPACE and kind in _CONVERSIONS:
         return replace(column, kind=kind)
     if key == "label" and column.role in _WITH_SPACE:
         return replace(column, label=value if column.role == "id" else "")
     raise ValueError(
-        "the options are crs for a point, timezone for a time or datetime, and label and id-type "
-        "for :ID"
+        "the options are crs for a point, timezone for a time or datetime, coordinateType and "
+        "dimensions for a vector, and label and id-type for :ID"
     )
 
 
 def _unknown(text: str, rest: str) -> BadColumn:
     kinds = ", ".join(_CONVERSIONS)
     return BadColumn(
-        f"{text!r}: {rest!r} is not a type; the types are {kinds}, each also with [], and :ID, "
-        ":LABEL, :START_ID, :END_ID, :TYPE, :IGNORE"
+        f"{text!r}: {rest!r} is not a type; the types are {kinds}, each also with [], {VECTOR}, "
+        "and :ID, :LABEL, :START_ID, :END_ID, :TYPE, :IGNORE"
     )
 
 
@@ -404,6 +444,33 @@ def _point_entries(text: str) -> dict[str, Any]:
     return entries
 
 
+def _uuid(text: str) -> Any:
+    try:
+        return value_to_json(UuidValue.parse(text))
+    except ValueError as error:
+        raise BadValue(f"{text[:80]!r}: {error}") from None
+
+
+def _vector(column: Column, field: Any, delimiter: str) -> Any:
+    """Convert delimited or bracketed text, a list, or a vector of any coordinate type."""
+    decimal, items = column.notation.decimal, field
+    match field:
+        case str() if (bracketed := bracketed_items(field, are_words=True)) is not None:
+            decimal, items = ".", bracketed
+        case str():
+            items = field.split(delimiter or ";")
+        case {"/": {"vector": {"values": items}}}:
+            pass
+    if not isinstance(items, list) or len(items) != column.dimension:
+        raise BadValue(f"{field!r:.80} is not a vector of {column.dimension} coordinates")
+    parse = _finite if column.coordinate_type.startswith("FLOAT") else _int
+    numbers = [parse(str(item).strip(), decimal if type(item) is str else ".") for item in items]
+    try:
+        return value_to_json(VectorValue.of(column.coordinate_type, numbers))
+    except ValueError as error:
+        raise BadValue(f"{field!r:.80}: {error}") from None
+
+
 _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "int": _int,
     "float": _float,
@@ -413,11 +480,14 @@ _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "link": _link,
     **{kind: partial(_temporal, kind) for kind in TEMPORAL_TYPES},
     "point": _point,
+    "uuid": _uuid,
     "escaped": lambda text: text.removeprefix("'"),
     "json": _json,
 }
-_TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", "point", *TEMPORAL_TYPES})
-_NULLABLE: Final = _TRIMMED - {"bytes"}
+_TRIMMED: Final = frozenset(
+    {"int", "float", "bool", "bytes", "link", "point", "uuid", *TEMPORAL_TYPES}
+)
+_NULLABLE: Final = _TRIMMED - {"bytes"} | {VECTOR}
 """The types that no null marker is a value of."""
 _NEVER_BRACKETED: Final = _TRIMMED - {"point"}
 """The types of which no single value is in brackets or braces."""
@@ -435,6 +505,8 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
         return None if column.kind is not None or field is None else field
     if isinstance(field, str) and _is_null(column, field):
         return None
+    if column.kind == VECTOR:
+        return _vector(column, field, list_delimiter)
     if not column.is_list:
         return _scalar(column, field)
     if isinstance(field, str) and (column.kind in _NEVER_BRACKETED or column.notation.has_brackets):

@@ -51,7 +51,9 @@ def literal(value: Datum) -> str:
         return value.text(text_of)
     if isinstance(value, Temporal):
         return f"{type(value).__name__.lower()}('{value}')"
-    return text_of(value)
+    if type(value) is VectorValue:
+        return value.text(text_of)
+    return value.text() if type(value) is UuidValue else text_of(value)
 
 
 async def _decoded(kind: Kind, call: Invocation, text: str | None) -> Records:

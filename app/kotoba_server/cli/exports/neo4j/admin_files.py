@@ -3,8 +3,9 @@
 A column has one type, so a property with several types takes several tables. A table gains columns
 as rows arrive, so rows are spooled, and padded to the final width.
 
-Some properties do not survive neo4j-admin's CSV, such as empty lists. They are *deferred*: the row
-holds a number in their place, and ``finish.cypher`` sets them before it creates the schema.
+Some properties do not survive neo4j-admin's CSV, such as empty lists and UUIDs. They are
+*deferred*: the row holds a number in their place, and ``finish.cypher`` sets them before it creates
+the schema.
 
 neo4j-admin refuses a datetime whose offset is not the one that its JVM's rules give for the zone,
 and those rules change several times a year. So a cell has the offset alone. One more column lists
@@ -20,7 +21,9 @@ from cluster_core.cypher.procedures.apoc.cypher_literals import literal
 from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal.types import DateTime, Temporal
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Scalar, Value
+from cluster_core.graph.model.vectors import VectorValue
 from kotoba_server.cli.exports.neo4j.conversion import Conversion
 from kotoba_server.cli.exports.neo4j.index_keys import IndexKeys
 from kotoba_server.cli.exports.neo4j.literals import (
@@ -33,6 +36,7 @@ from kotoba_server.cli.exports.neo4j.literals import (
 from kotoba_server.cli.exports.spool import Spool
 from kotoba_server.cli.exports.targets import row_writer
 from kotoba_server.command_errors import CommandFailed
+from kotoba_server.importer.model.columns import vector_type
 from kotoba_server.importer.progress import Meter
 
 __all__ = ["AdminFiles"]
@@ -41,6 +45,8 @@ Open = Callable[[str], BinaryIO]
 """Creates a file of the folder."""
 
 _ARRAY_DELIMITER: Final = "\x1f"
+_VECTOR_DELIMITER: Final = ";"
+"""The default of neo4j-admin. Neo4j 5 has no option for it."""
 _OPTIONS: Final = (
     "--id-type=string",
     "--array-delimiter=U+001F",
@@ -266,6 +272,8 @@ class _Tables:
 def _fits_csv(key: str, value: Value) -> bool:
     if not _PLAIN_KEY.fullmatch(key) or value in ([], b""):
         return False
+    if type(value[0] if isinstance(value, list) else value) is UuidValue:
+        return False
     if not isinstance(value, list):
         return not has_offset_seconds(value)
     if type(value[0]) is str:
@@ -288,6 +296,8 @@ def _zones_in(properties: dict[str, Value]) -> list[Scalar]:
 def _type_of(value: Value) -> str:
     if isinstance(value, list):
         return f"{_type_of(value[0])}[]"
+    if isinstance(value, VectorValue):
+        return vector_type(value.coordinate_type, value.dimension)
     return value.name if isinstance(value, Temporal) else _TYPES[type(value)]
 
 
@@ -296,6 +306,8 @@ def _cell(value: Value) -> str:
         return _ARRAY_DELIMITER.join(map(str, memoryview(value).cast("b")))
     if isinstance(value, list):
         return _ARRAY_DELIMITER.join(map(_cell, value))
+    if isinstance(value, VectorValue):
+        return _VECTOR_DELIMITER.join(map(text_of, value.to_list()))
     if isinstance(value, Point):
         return value.text().removeprefix("point(").removesuffix(")")
     if type(value) is DateTime:

@@ -7,7 +7,9 @@ from typing import Any, Final
 
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal.types import DateTime
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Link, Scalar, Value, value_from_json
+from cluster_core.graph.model.vectors import VectorValue
 from kotoba_server.cli.exports.properties import json_text
 
 __all__ = ["Conversion"]
@@ -17,6 +19,11 @@ _UNKNOWN_ZONES: Final = frozenset(
     {"America/Coyhaique", "EST", "Factory", "GMT+0", "GMT-0", "HST", "MST", "ROC", "localtime"}
 )
 """The names of the time zone database that Neo4j 5.26 refuses."""
+_NEWER_TYPES: Final[dict[type, str]] = {
+    VectorValue: "a vector needs Cypher 25 in the Enterprise Edition of Neo4j 2025.10 or later",
+    UuidValue: "a UUID needs Cypher 25 in a release of Neo4j that has this type",
+}
+"""These stay as they are, since a list or a string would not equal them."""
 
 
 class Conversion:
@@ -43,6 +50,9 @@ class Conversion:
 
     def _value(self, key: str, document: Any) -> Value:
         value = value_from_json(document)
+        first = value[0] if isinstance(value, list) and value else value
+        if requirement := _NEWER_TYPES.get(type(first)):
+            self._changes[key, requirement] += 1
         if type(value) is Link:
             self._changes[key, "a link is the text of its CID"] += 1
             return str(value)

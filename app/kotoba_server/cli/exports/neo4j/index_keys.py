@@ -9,7 +9,9 @@ from typing import Any, Final, NamedTuple
 
 from cluster_core.graph.model.spatial import Point
 from cluster_core.graph.model.temporal import types as temporal
+from cluster_core.graph.model.uuids import UuidValue
 from cluster_core.graph.model.values import Scalar, Value
+from cluster_core.graph.model.vectors import VectorValue
 
 __all__ = ["IndexKeys"]
 
@@ -27,6 +29,7 @@ _ITEM_BYTES: Final[dict[type, int]] = {
     temporal.LocalDateTime: 12,
     temporal.DateTime: 16,
     temporal.Duration: 28,
+    UuidValue: 16,
 }
 _HEADER_BYTES: Final[dict[type, int]] = {int: 1, float: 1, Point: 3}
 """The type of numbers and the coordinate system of points, which a list stores once."""
@@ -86,6 +89,8 @@ def _range_bytes(value: Value) -> int:
 def _item_bytes(item: Scalar) -> int:
     if isinstance(item, str):
         return 2 + len(item.encode())
+    if isinstance(item, VectorValue):
+        return 2 + len(item.data)
     return 8 * len(item.coordinates) if isinstance(item, Point) else _ITEM_BYTES[type(item)]
 
 
