@@ -23,7 +23,7 @@ const bigint = ts.factory.createKeywordTypeNode(ts.SyntaxKind.BigIntKeyword);
  * other integers are counts and stay below 2^53.
  */
 function inJavaScript(schema, { path }) {
-  const isValue = /\/(Scalar|JsonValue|VectorCoordinates)\b/.test(path);
+  const isValue = /\/(Scalar|JsonValue|Coordinate)\b/.test(path);
   if (isValue && schema.format === "int64") return ts.factory.createUnionTypeNode([number, bigint]);
   if (path === "#/components/schemas/Bytes") {
     return ts.factory.createTypeReferenceNode("Uint8Array");

@@ -129,7 +129,7 @@ def test_a_mere_mention_does_not_list_a_break(removed, section):
 
 def test_the_plugin_api_is_recorded_and_stays_small(current):
     assert current["python > kotoba_plugin > Transaction > run > (statement)"] == "required"
-    names = "Link Node Path Point Relationship Temporal Transaction function procedure"
+    names = "Link Node Path Point Relationship Temporal Transaction Uuid Vector function procedure"
     assert kotoba_plugin.__all__ == names.split()
 
 

@@ -2902,6 +2902,7 @@ export interface components {
         };
         /** @enum {string} */
         Consistency: "strong" | "read_your_writes" | "eventual";
+        Coordinate: (number | bigint) | number;
         /**
          * Coordinates
          * @description A position. In WGS 84, `x` is the longitude, `y` the latitude and `z` the height.
@@ -6483,7 +6484,7 @@ export interface components {
              *       2
              *     ]
              */
-            values: ((number | bigint) | number)[];
+            values: components["schemas"]["Coordinate"][];
         };
         /**
          * Version
@@ -6672,6 +6673,7 @@ export type CommitRequest = components['schemas']['CommitRequest'];
 export type CommittedTransaction = components['schemas']['CommittedTransaction'];
 export type Comparison = components['schemas']['Comparison'];
 export type Consistency = components['schemas']['Consistency'];
+export type Coordinate = components['schemas']['Coordinate'];
 export type Coordinates = components['schemas']['Coordinates'];
 export type CountQuery = components['schemas']['CountQuery'];
 export type Counted = components['schemas']['Counted'];

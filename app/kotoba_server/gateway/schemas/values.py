@@ -253,12 +253,15 @@ class Point(ResponseModel):
     content: Annotated[PointContent, Field(alias="/")]
 
 
+Coordinate = TypeAliasType("Coordinate", int | float)
+
+
 class VectorCoordinates(ResponseModel):
     """Finite numbers of one coordinate type. `FLOAT32` rounds them."""
 
     type: Literal["INTEGER8", "INTEGER16", "INTEGER32", "INTEGER64", "FLOAT32", "FLOAT64"]
     values: Annotated[
-        list[int | float], Field(min_length=1, max_length=DIMENSION_MAX, examples=[[1, 2]])
+        list[Coordinate], Field(min_length=1, max_length=DIMENSION_MAX, examples=[[1, 2]])
     ]
 
 
