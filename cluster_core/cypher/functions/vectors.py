@@ -6,7 +6,7 @@ metric as a string.
 
 import re
 from collections.abc import Callable
-from math import isfinite, sqrt
+from math import isfinite
 from typing import Any, Final
 
 import numpy as np
@@ -80,8 +80,8 @@ def _squared_length(coordinates: Array) -> Any:
 
 
 def _cosine_distance(one: Array, other: Array) -> Any:
-    lengths = np.float32(sqrt(float(_squared_length(one)) * float(_squared_length(other))))
-    return 1 - np.vecdot(one, other) / lengths
+    lengths = np.sqrt(np.float64(_squared_length(one)) * _squared_length(other))
+    return 1 - np.float32(np.vecdot(one, other) / lengths)
 
 
 _NORMS: Final[dict[str, Callable[[Array], Any]]] = {

@@ -60,6 +60,7 @@ ENTRANCES = [
     cypher("MATCH (n) WHERE n.v = $row.v[0] RETURN n", row={"v": [VECTOR]}),
     cypher("CALL apoc.cypher.doIt('CREATE ({id: uuid()})', {})"),
     cypher("CALL acme.id() YIELD id CREATE ({id: id})"),
+    cypher("CREATE ALIAS a FOR DATABASE neo4j PROPERTIES {id: $id}", id=ID),
     cypher(CONSTRAINT),
     cypher("CREATE CONSTRAINT FOR (n:B) REQUIRE n.id IS :: STRING | UUID"),
     lambda it: it.execute_operation(CreateNode((), {"ids": [ID]})),
