@@ -113,8 +113,9 @@ def test_the_search_program_prints_the_documented_output(
     page = ROOT / "docs/use/search.md"
     for statement in filter(str.strip, blocks_of(page, "cypher")[0].split(";\n")):
         db.cypher(statement)
-    [(program, printed)] = programs_of(page)
-    assert run_program(program, tmp_path, server) == printed
+    unfiltered, filtered = programs_of(page)
+    for program, printed in (unfiltered, filtered):
+        assert run_program(program, tmp_path, server) == printed
 
 
 @pytest.mark.usefixtures("db")
