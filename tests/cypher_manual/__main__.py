@@ -21,7 +21,7 @@ from cluster_core.common.config import ClusterConfig, ImportConfig
 from cluster_core.errors import KotobaError
 from tests.cypher_manual.answers import difference
 from tests.cypher_manual.known_failures import subject_of
-from tests.cypher_manual.pages import Example, examples_in, pages_in
+from tests.cypher_manual.pages import CYPHER_MAP, Example, examples_in, pages_in
 
 __all__ = ["main"]
 
@@ -48,9 +48,12 @@ def _write_files(example: Example, folder: Path) -> None:
 
 async def _failure(server: KotobaCluster, example: Example) -> str | None:
     must_fail = "test-fail" in example.roles
+    parameters = dict(example.parameters)
     try:
+        if literal := parameters.pop(CYPHER_MAP, None):
+            parameters |= (await server.execute_cypher(f"RETURN {literal}")).rows[0][0]
         for statement in filter(str.strip, _STATEMENT_END.split(example.text)):
-            result = await server.execute_cypher(statement, example.parameters)
+            result = await server.execute_cypher(statement, parameters)
     except KotobaError as error:
         return None if must_fail and "not supported" not in str(error) else f"refused: {error}"
     return "accepted, but must fail" if must_fail else difference(example, result)

@@ -38,9 +38,9 @@ KNOWN_FAILURES: Final = {
         ("skip", "MATCH (n) SKIP 2", "no row"),
     ],
     "Search": [
-        ("full-text-indexes", "namesAndTeams", ", 0.277258"),
-        ("full-text-indexes", "namesAndTeams", ", 0.758848"),
-        ("full-text-indexes", "namesAndTeams", ", 0.723090"),
+        (page, "namesAndTeams", score)
+        for page in ("full-text-indexes", "search")
+        for score in (", 0.277258", ", 0.758848", ", 0.723090")
     ],
     "Settings": [("call", "dbms.checkConfigValue", "no such setting")],
     "Misprinted column": [

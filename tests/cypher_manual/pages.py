@@ -7,8 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-__all__ = ["Example", "examples_in", "pages_in"]
+__all__ = ["CYPHER_MAP", "Example", "examples_in", "pages_in"]
 
+CYPHER_MAP: Final = ""
+"""Among an example's parameters, the key of further ones that are written as a Cypher map."""
 _NOT_EXAMPLES: Final = re.compile(
     r"deprecations|styleguide|tutorials/|user-defined|genai-integrations"
 )
@@ -57,7 +59,10 @@ def examples_in(text: str) -> list[Example]:
             line = text.count("\n", 0, block.start()) + 1
             examples.append(Example(line, _CALLOUT.sub("", body), roles, parameters, files))
         elif attributes.startswith(("source,parameters", "source,json")):
-            parameters = parameters | json.loads(body)
+            try:
+                parameters = parameters | json.loads(body)
+            except json.JSONDecodeError:
+                parameters = parameters | {CYPHER_MAP: body}
         elif name := re.search(r"filename=([^,]+)", attributes):
             files = files | {name[1]: body}
         elif "queryresult" in attributes and examples and examples[-1].columns is None:
