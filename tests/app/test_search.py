@@ -4,7 +4,7 @@ import httpx
 import numpy as np
 import pytest
 
-from kotoba_client import AsyncClient, Edge, InvalidRequest, NotFound
+from kotoba_client import AsyncClient, Edge, InvalidRequest, NotFound, Vector
 from kotoba_server.gateway.access import digest_of
 from tests.fuzz.runs import serving
 
@@ -53,7 +53,9 @@ async def test_a_filter_chooses_what_is_searched_and_vectors_can_be_left_out(ser
     await cluster.execute_cypher("MATCH (n:Note) SET n.w = vector([1], 1, INTEGER), n.list = [1.0]")
     cited = {"filter": "EXISTS { ({text: $by})-->(hit) }", "parameters": {"by": "moon and tide"}}
     async with AsyncClient(address, api_key=READER) as db:
-        assert texts(await db.search("near", vector=[1, 0], limit=1, **cited)) == ["moon"]
+        assert texts(
+            await db.search("near", vector=Vector([1, 0], "INTEGER8"), limit=1, **cited)
+        ) == ["moon"]
         long = "size(hit.text) > 4 // a comment"
         assert texts(await db.search("notes", "moon", limit=1, filter=long)) == ["moon and tide"]
         assert texts(await db.search("notes", "moon", filter="score > 99")) == []

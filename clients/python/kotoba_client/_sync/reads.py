@@ -14,6 +14,7 @@ from kotoba_client.conversions import RowList
 from kotoba_client.cypher import parameters_to_json
 from kotoba_client.errors import NotFound, Truncated
 from kotoba_client.feed import Event
+from kotoba_client.foreign_types import from_driver
 from kotoba_client.models import (
     Edge,
     Entity,
@@ -29,6 +30,7 @@ from kotoba_client.models import (
 from kotoba_client.operations import ByKey, Labels, NodeRef
 from kotoba_client.pages import Page, read_page
 from kotoba_client.routing import Request
+from kotoba_client.vectors import Vector
 
 __all__ = ["Reads"]
 
@@ -188,7 +190,7 @@ class Reads(Base):
         text: str | None = None,
         *,
         query: str | None = None,
-        vector: Iterable[float] | None = None,
+        vector: Vector | Iterable[float] | None = None,
         limit: int = 10,
         filter: str | None = None,
         parameters: Mapping[str, Any] | None = None,
@@ -197,14 +199,17 @@ class Reads(Base):
         """Return the best ``limit`` matches in a full-text or vector index, best first.
 
         Give exactly one of ``text`` (plain words, in which nothing is an operator), ``query``
-        (Lucene syntax) and ``vector`` (such as a list or a numpy array). ``filter`` is a Cypher
+        (Lucene syntax) and ``vector`` (a ``Vector``, a list or an array). ``filter`` is a Cypher
         condition on the variable ``hit``, with ``parameters``; only the nodes or edges that meet it
         are searched. ``include_vectors=False`` leaves the vectors out of the hits.
 
         Raises NotFound if there is no such index, and Truncated if the hits exceed the size limit
         of a result.
         """
-        numbers = None if vector is None else list(map(float, vector))
+        coordinates = from_driver(vector)
+        if isinstance(coordinates, Vector):
+            coordinates = coordinates.to_list()
+        numbers = None if coordinates is None else list(map(float, coordinates))
         if not all(map(isfinite, numbers or ())):
             raise ValueError("the query vector must not contain NaN or an infinity")
         fields = {
