@@ -157,7 +157,7 @@ CLAIMS: Final = (
     Claim("docs/use/plugins.md", _PLUGINS, language="cypher", count=4),
     Claim("docs/use/plugins.md", _PLUGINS, language="py", count=6),
     Claim("docs/use/retrieval.md", _RETRIEVAL, language="python", count=2),
-    Claim("docs/use/search.md", _USAGE, language="python", count=1),
+    Claim("docs/use/search.md", _USAGE, language="python", count=2),
     Claim("docs/use/time-travel.md", _TIME_TRAVEL, language="python", count=1),
     Claim("docs/use/transactions.md", _USAGE, language="python", count=1),
     Claim("docs/use/transactions.md", "libraries/test_java_and_go.py", language="java", count=1),
