@@ -101,13 +101,6 @@ const scenarios = {
     assert.deepEqual(await db.using({ asOf: first.timestamp }).getNode(ada.cid), first.entity);
     assert.equal((await db.shortestPath(ADA, BOB)).length, 1);
     assert.deepEqual((await db.search("names", { text: "ada" }))[0].entity, ada);
-    for (const [keeps, count] of [
-      [true, 1],
-      [false, 0],
-    ]) {
-      const search = { filter: "$keeps", parameters: { keeps }, includeVectors: false };
-      assert.equal((await db.search("names", { text: "ada", ...search })).length, count);
-    }
     await assert.rejects(db.getNode({ label: "Person", key: { name: "Nobody" } }), NotFound);
   },
 

@@ -163,6 +163,18 @@ test("a statement is awaited until its server stops answering probes", async (co
   assert.deepEqual(await table, [{ a: 1 }]);
 });
 
+test("a search sends its filter, and can leave out the vectors", async () => {
+  const { fetch, asked } = cluster(ok({ hits: [], truncated: false }));
+  const search = { text: "a", filter: "hit.k = $k", parameters: { k: 1 }, includeVectors: false };
+  await new Client("a:1", { fetch }).search("notes", search);
+  assert.deepEqual(
+    asked
+      .map(({ body }) => JSON.parse(body))
+      .map((sent) => [sent.filter, sent.parameters, sent.include_vectors, sent.includeVectors]),
+    [["hit.k = $k", { k: 1 }, false, undefined]],
+  );
+});
+
 test("a search sends a typed array as a list, and throws if hits are missing", async () => {
   const hits = [{ entity: node, score: 1 }];
   const { fetch, asked } = cluster(ok({ hits, truncated: false }), ok({ hits, truncated: true }));
