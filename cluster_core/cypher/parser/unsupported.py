@@ -33,6 +33,7 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
     "Cypher 25's authorization rules are not supported: grant roles to users": (
         *product(("AUTH",), ("RULE", "RULES")),
     ),
+    "Cypher 25's secrets are not supported: read a signed HTTPS URL": (("WITH", "SECRET"),),
     "write NOT x IN list": (("NOT", "IN"),),
     "use `=` for equality": (("=", "="),),
 }
