@@ -29,7 +29,7 @@ _VARYING: Final = re.compile(
 """Results that depend on the clock, on chance, or on the product."""
 _INTERNAL_COLUMNS: Final = frozenset(("id", "lastRead", "readCount", "trackedSince"))
 """Columns of ``SHOW INDEXES`` and ``SHOW CONSTRAINTS`` that describe one server's history."""
-_UNORDERED: Final = re.compile(r"\b(collect|keys|labels)\s*[({]|\[\(|\.resume", re.IGNORECASE)
+_UNORDERED: Final = re.compile(r"(?i)\b(collect(_list)?|keys|labels)\s*[({]|\[\(|\.resume")
 _NOTATION: Final = re.compile(r"Node\[\d+\]|(?<=\d\d:\d\d):00(\.0+)?(?![.\d])|(?<=:\d\d)\.0+(?!\d)")
 """Internal ids, and seconds that are zero."""
 _TOKEN: Final = re.compile(r"-?\d+\.\d+(?:e[+-]?\d+)?|-?\w+")
