@@ -581,6 +581,7 @@ def _duration_texts(items: tuple[Item, ...], duration: Duration) -> Iterator[str
         if isinstance(item, str):
             yield item
         elif not isinstance(item, Field):
+            assert not isinstance(item, Padded)  # only a built-in pattern has one
             with suppress(Missing):
                 yield "".join(_duration_texts(item, duration))
         elif item.letter in "Sf":

@@ -211,6 +211,10 @@ async def nothing_is_computed_from_a_hidden_key(office):
         "WITH a, [{b: a}] AS rows SET a.salary = [row IN rows | coalesce(row.b.salary, 0)][0]",
         "SET a.salary = coalesce(apoc.map.mergeList([a]).salary, 0)",
         "SET a.salary = size(apoc.convert.toJson({nested: [a]}))",
+        "SET a.salary = coalesce(({k: 0} + {b: a}).b.salary, 0)",
+        "SET a.salary = coalesce({k: v IN a | k: v}.salary, 0)",
+        "SET a.salary = coalesce({x IN [a] | 'b': x}.b.salary, 0)",
+        "SET a.salary = coalesce(s'{a.salary}', '')",
         """CALL apoc.paths.toJsonTree([apoc.path.create(a)]) YIELD value
         SET a.salary = coalesce(value.salary, 0) + 1""",
         "SET a.pin = a.pin + 1",  # the refusal does not tell that it has none
