@@ -61,7 +61,8 @@ class SearchApi(CypherApi):
         leaves out ``VECTOR`` values and the properties that vector indexes cover. The other
         arguments are as in :meth:`execute_cypher`.
 
-        Raises NotFound if there is no such index, and TooLarge if the hits are too large.
+        Raises NotFound if there is no such index, Forbidden if ``client`` lacks a privilege that
+        the filter needs, and TooLarge if the hits are too large.
         """
         from cluster_core.cypher.errors import CypherError
         from cluster_core.search.text import escape_query
@@ -79,9 +80,13 @@ class SearchApi(CypherApi):
         definition = await self._search_index(index, kind, timeout_ms)
         statement = _call(definition) if filter is None else _filtered(definition, index, filter)
         try:
+            prepared = await self.prepare_cypher(
+                statement, {**(parameters or {}), _INDEX: index, _LIMIT: limit, _QUERY: sought}
+            )
+            if filter is not None and client is not None:  # it may load files and call procedures
+                prepared.requirements.authorize(client.principal, self._name)
             result = await self.execute_cypher(
-                statement,
-                {**(parameters or {}), _INDEX: index, _LIMIT: limit, _QUERY: sought},
+                prepared,
                 consistency=consistency,
                 as_of=as_of,
                 session=session,

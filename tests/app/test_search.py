@@ -4,7 +4,7 @@ import httpx
 import numpy as np
 import pytest
 
-from kotoba_client import AsyncClient, Edge, InvalidRequest, NotFound, Vector
+from kotoba_client import AsyncClient, Edge, Forbidden, InvalidRequest, NotFound, Vector
 from kotoba_server.gateway.access import digest_of
 from tests.fuzz.runs import serving
 
@@ -81,6 +81,17 @@ async def test_a_bad_filtered_search_names_its_wrong_argument(server):
             with pytest.raises(InvalidRequest) as raised:
                 await db.search("notes", query=query, filter=condition)
             assert [it.where for it in raised.value.problem.errors] == [where], condition
+
+
+async def test_a_filter_needs_the_privileges_of_its_cypher(server):
+    async with AsyncClient(server[1], api_key=READER) as db:
+        for clause in (
+            "LOAD CSV FROM 'file:///a.csv' AS value",
+            "CALL apoc.load.json('file:///a.json') YIELD value",
+            "CALL dbms.listConfig() YIELD value",
+        ):
+            with pytest.raises(Forbidden):
+                await db.search("notes", "moon", filter=f"EXISTS {{ {clause} RETURN value }}")
 
 
 async def test_plain_text_is_never_query_syntax(server):
