@@ -48,8 +48,9 @@ def bind_graph(patterns: list[PathPattern], where: Expression | None, scope: Sco
 
 
 class _GraphBinder:
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: Scope, *, is_merge: bool = False) -> None:
         self.scope = scope
+        self.is_merge = is_merge
         self.info = scope.info
         self.graph = Graph()
         self.elements: list[tuple[ElementPattern, int, Link | None]] = []
@@ -198,8 +199,10 @@ class _GraphBinder:
     def _note_repeated(
         self, relationship: RelationshipPattern, variable: expressions.Variable
     ) -> None:
-        """A pattern that needs one relationship twice has no match. openCypher refuses it."""
-        if self.info.version == "5" or relationship.length is not None:
+        """A pattern that needs one relationship twice has no match. openCypher refuses it, and
+        so does ``MERGE``, which would create the pattern each time.
+        """
+        if self.is_merge or self.info.version == "5" or relationship.length is not None:
             message = f"`{variable.name}` is used twice, but a relationship matches only once"
             raise syntax_error("RelationshipUniquenessViolation", message, variable.start)
         self.info.mistakes.append(Mistake(variable.start, "repeated relationship", variable.name))
@@ -321,7 +324,7 @@ def bind_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
     """Return the graph to match and the elements to create. Both bind the same slots."""
     _require_creatable(pattern, scope, merging=True)
     before = Scope(scope.info, scope.own, scope.outer)
-    binder = _GraphBinder(scope)
+    binder = _GraphBinder(scope, is_merge=True)
     graph = binder.bind([pattern], None)
     create = Create([], graph.paths)
     nodes: list[int] = []

@@ -127,6 +127,12 @@ async def test_a_relationship_that_is_needed_twice_has_no_match(node):
 
 
 @on_one_loop
+async def test_merge_refuses_a_relationship_that_it_needs_twice(node):
+    with pytest.raises(CypherError, match="used twice"):
+        await rows_of(node, "EXPLAIN MERGE (a:New)-[r:T]->(:New)-[r:T]->(a)")
+
+
+@on_one_loop
 async def test_the_list_tests_agree_with_their_quantifiers(node):
     lists = "[[], [1], [1.0, 2], [null], [1, null], [[1, null]], [[1, 2]], [0.0 / 0], [true], null]"
     differing = f"""UNWIND {lists} AS l UNWIND {lists} AS m
