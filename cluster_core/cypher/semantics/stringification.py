@@ -12,13 +12,17 @@ from cluster_core.cypher.semantics.arithmetic import text_of
 from cluster_core.cypher.semantics.sizes import bounded, require_room
 from cluster_core.cypher.values import KINDS, Datum, Kind, Node, NotLoaded, Path, Relationship
 
-__all__ = ["SCALARS", "require_scalar", "stringified"]
+__all__ = ["SCALARS", "are_scalars", "require_scalar", "stringified"]
 
 _COMPOUND: Final = Kind.LIST | Kind.MAP | Kind.BYTES | Kind.ELEMENT | Kind.PATH
 SCALARS: Final = Kind.ANY & ~_COMPOUND
 """The types that Cypher 5 converts."""
 _COMPOUND_TYPES: Final = frozenset(it for it, kind in KINDS.items() if kind in _COMPOUND)
 _BYTE_CHARACTERS: Final = len("-128, ")
+
+
+def are_scalars(values: Iterable[Datum]) -> bool:
+    return _COMPOUND_TYPES.isdisjoint(map(type, values))
 
 
 def require_scalar(value: Datum) -> Datum:

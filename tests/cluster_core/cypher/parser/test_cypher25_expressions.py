@@ -1,5 +1,6 @@
 """Tests of the expressions and annotations of Cypher 25, by the rules of Neo4j's manual."""
 
+from unittest.mock import Mock
 from uuid import UUID
 
 import pytest
@@ -11,6 +12,7 @@ from cluster_core.cypher.masking import masked
 from cluster_core.cypher.parser.fingerprints import fingerprint_of
 from cluster_core.cypher.parser.literals import Literals
 from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.runtime.expressions import closures
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import STORAGES, plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node
@@ -118,6 +120,18 @@ async def test_the_prefix_decides_where_the_versions_differ(node):
     for argument in ("[1]", "$x"):
         with pytest.raises(CypherError, match="not a list"):
             await rows_of(node, f"CYPHER 5 RETURN toString({argument})", x=[1])
+
+
+@on_one_loop
+async def test_cypher_5_converts_a_column_of_scalars_at_once(node, monkeypatch):
+    check = Mock(side_effect=closures._UNARY["SCALAR"])
+    monkeypatch.setitem(closures._UNARY, "SCALAR", check)
+    text = "CYPHER 5 UNWIND $items AS x RETURN count(toString(x))"
+    assert await value_of(node, text, items=list(range(2_000))) == 2_000
+    assert await value_of(node, text, items=["a", None] * 1_000) == 1_000
+    assert check.call_count < 200
+    with pytest.raises(CypherError, match="not a list"):
+        await rows_of(node, text, items=[*range(2_000), [1]])
 
 
 @on_one_loop

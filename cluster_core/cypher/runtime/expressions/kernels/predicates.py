@@ -1,4 +1,4 @@
-"""Kernels of comparisons, logic and null tests."""
+"""Kernels of comparisons, logic, and tests for nulls and scalars."""
 
 import operator
 from collections.abc import Callable
@@ -20,10 +20,15 @@ from cluster_core.cypher.runtime.vectors import (
     Coded,
     Nodes,
     Numbers,
+    Objects,
+    Repeated,
     Scalar,
     Strings,
+    Temporals,
+    Texts,
     Vector,
 )
+from cluster_core.cypher.semantics.stringification import are_scalars
 from cluster_core.cypher.values import Node
 
 __all__ = ["TABLE", "equal"]
@@ -90,6 +95,12 @@ def _is_null(wanted: bool, vector: Vector) -> Vector:
     return Scalar(not wanted, len(vector)) if nulls is None else Numbers(nulls == wanted)
 
 
+def _scalars(vector: Vector) -> Vector | None:
+    if type(vector) in (Scalar, Objects, Repeated):
+        return vector if are_scalars(vector.objects()) else None
+    return vector if type(vector) in (Numbers, Strings, Texts, Temporals) else None
+
+
 equal: Final = partial(_compare, operator.eq)
 
 TABLE: Final[Table] = {
@@ -103,4 +114,5 @@ TABLE: Final[Table] = {
     "NOT": _not,
     "IS NULL": partial(_is_null, True),
     "IS NOT NULL": partial(_is_null, False),
+    "SCALAR": _scalars,
 }
