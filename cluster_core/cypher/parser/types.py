@@ -35,6 +35,8 @@ _BY_KEYS: Final = {tuple(phrase.split()): spec for phrase, spec in _BY_PHRASE.it
 _WORDS_MAX: Final = max(map(len, _BY_KEYS))
 _LISTS: Final = ("LIST", "ARRAY")
 _FIRST_WORDS: Final = frozenset((*_LISTS, "VECTOR", *(keys[0] for keys in _BY_KEYS)))
+_CYPHER_25_TYPES: Final = ("UUID", "VECTOR")
+"""After the ``|`` of a comprehension, Cypher 5 reads these as variables."""
 _TYPE_NESTING: Final = 2
 _COORDINATE_TYPES: Final = {
     **{name: name for name in COORDINATE_FORMATS},
@@ -66,7 +68,8 @@ def _continues_union(parser: TokenStream, bars: Container[int]) -> bool:
     is_call = following.key == "(" and not _has_dimension(parser, parser.position + 1)
     if word.key not in _FIRST_WORDS or is_call or following.key == ".":
         return False
-    return parser.position not in bars or (word.text == word.key != "NULL")
+    is_variable = word.key in _CYPHER_25_TYPES and word.text in parser.variables
+    return parser.position not in bars or (word.text == word.key != "NULL" and not is_variable)
 
 
 def _has_dimension(parser: TokenStream, position: int) -> bool:
