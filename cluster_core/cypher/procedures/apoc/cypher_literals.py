@@ -51,9 +51,7 @@ def literal(value: Datum) -> str:
         return value.text(text_of)
     if isinstance(value, Temporal):
         return f"{type(value).__name__.lower()}('{value}')"
-    if type(value) is VectorValue:
-        return value.text(text_of)
-    return value.text() if type(value) is UuidValue else text_of(value)
+    return text_of(value)
 
 
 async def _decoded(kind: Kind, call: Invocation, text: str | None) -> Records:
