@@ -145,6 +145,8 @@ def _key(element: Element) -> _Key:
     with suppress(BadColumn):  # The values of an unknown type stay text.
         kind = f"{items}[]" if items else declared
         column = parse_column(f"value:{kind}")
+        if column.kind == "uuid" and "kotoba.type" not in attributes:
+            return _Key(name)  # as in Parquet: a UUID would not match a key that is stored as text
         if column.role == "property" and (column.is_list or column.kind != "string"):
             return _Key(name, column)
     return _Key(name)

@@ -8,6 +8,8 @@ import pytest
 
 from tests.app.importer.formats.reading import graph, properties, refusal, tagged
 
+UUID = "550e8400-e29b-41d4-a716-446655440000"
+
 
 @pytest.fixture
 def saved(tmp_path):
@@ -60,6 +62,20 @@ def test_apoc_labels_lists_and_keys_with_equal_ids_are_read(saved):
         <data key="n">2</data></edge>"""
     expected = [("n0", ["A", "B"], {"n": [1, 2]}), ("n0", "R", "n0", {"n": 2.0})]
     assert repr(graph(saved(body, keys))) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("declaration", "text", "expected"),
+    [
+        ('attr.type="uuid"', UUID, UUID),
+        ('attr.type="UUID"', "550e8400", "550e8400"),
+        ('attr.list="uuid"', f'["{UUID}"]', f'["{UUID}"]'),
+        ('attr.type="string" kotoba.type="uuid"', UUID, {"/": {"uuid": UUID}}),
+    ],
+)
+def test_only_the_uuids_of_an_export_get_that_type(saved, declaration, text, expected):
+    path = saved(f'<node id="a"><data key="k">{text}</data></node>', f'<key id="k" {declaration}/>')
+    assert properties(path) == [{"id": "a", "k": expected}]
 
 
 def test_yed_groups_and_captions_are_read(saved):
