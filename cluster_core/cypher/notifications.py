@@ -243,9 +243,9 @@ _MISTAKES: Final[dict[MistakeKind, _Advice]] = {
         _TYPE_MISMATCH,
         "WARNING",
         "GENERIC",
-        "The property {} is text, but it is compared with a number, a boolean or a temporal "
-        "value. Text is never equal to those, nor less or greater. Convert the property, as with "
-        "toInteger(), toFloat(), toBoolean() or date(), or compare it with text.",
+        "The property {} is text, but it is compared with a number, a boolean, a UUID or a "
+        "temporal value. Text is never equal to those, nor less or greater. Convert the property, "
+        "as with toInteger(), toFloat(), toBoolean(), uuid() or date(), or compare it with text.",
     ),
     "stored numbers": _Advice(
         _TYPE_MISMATCH,

@@ -3,6 +3,7 @@
 from contextlib import nullcontext
 from datetime import date
 from functools import partial
+from uuid import uuid4
 
 import pytest
 
@@ -12,6 +13,7 @@ from cluster_core.coordinator.statements.execution import mismatch_suspicion, no
 from cluster_core.coordinator.statements.execution.notifier import Notifier
 from cluster_core.coordinator.statements.reads import statistics
 from cluster_core.errors import NoLeader
+from kotoba_client import Uuid
 from tests.cluster_core.cypher.restricted.pruned_copy import client_of, denying
 from tests.cluster_core.single_node import single_node
 from tests.simulation.harness.eager_cache import eager_cache
@@ -253,6 +255,14 @@ async def test_a_mismatch_is_placed_in_each_text_and_ends_with_a_conversion(clus
     transaction.rollback()
     await run("MATCH (p:Person) SET p.age = toInteger(p.age)")
     assert await mismatches(run, statement) == []
+
+
+async def test_the_advice_for_text_that_is_compared_with_a_uuid_names_its_conversion(run):
+    (found,) = (
+        await run("MATCH (p:Person {name: $id}) RETURN p", {"id": Uuid(uuid4())})
+    ).notifications
+    assert "a UUID" in found.description
+    assert "uuid()" in found.description
 
 
 async def test_a_restricted_user_learns_of_no_stored_type(cluster, run):
