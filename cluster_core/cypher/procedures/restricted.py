@@ -28,7 +28,7 @@ _BY_NAMESPACE: Final = {
     "apoc.convert": "toTree",
     "apoc.create": "vNode vNodes vRelationship node nodes relationship addLabels removeLabels "
     "setLabels setProperty setProperties setRelProperty setRelProperties removeProperties "
-    "removeRelProperties",
+    "removeRelProperties uuids",
     "apoc.cypher": "run runManyReadOnly runFirstColumnSingle runFirstColumnMany doIt runWrite "
     "runMany runTimeboxed",
     "apoc.do": "when case",
