@@ -70,7 +70,13 @@ GRAMMAR = {
         ["a.s", "b.s", "'é'", "'i'"],
         ["toUpper(TEXT)", "TEXTS[INT]", "NODE.s", "type(REL)", "MAP['y']"],
     ),
-    "node": (["a", "b"], ["NODES[INT]", "last(NODES)", "startNode(REL)", "endNode(REL)"]),
+    "node": (
+        ["a", "b"],
+        [
+            *("NODES[INT]", "last(NODES)", "startNode(REL)", "endNode(REL)"),
+            *("apoc.rel.startNode(REL)", "apoc.rel.endNode(REL)"),
+        ],
+    ),
     "rel": (["r[0]"], ["RELS[INT]", "last(RELS)"]),
     "bool": (
         ["a.i > 0", "b.f < 1"],
@@ -79,6 +85,8 @@ GRAMMAR = {
             *("INT < INT", "isEmpty(LIST)", "ANY IS NULL", "LIST = LIST", "(BOOL) AND (BOOL)"),
             *("all(int IN INTS WHERE BOOL)", "any(node IN NODES WHERE BOOL)"),
             *("none(rel IN RELS WHERE BOOL)", "single(int IN INTS WHERE BOOL)"),
+            *("apoc.label.exists(NODE, 'N')", "apoc.node.id(NODE) = id(a)"),
+            "apoc.rel.id(REL) = id(r[0])",
         ],
     ),
     "ints": (
@@ -217,7 +225,8 @@ def count_results(monkeypatch, ran, owner, name):
 def ran(monkeypatch):
     """How often each kernel and each vectorized operator has given a result."""
     ran = Counter(dict.fromkeys([*lists.TABLE.values(), *elements.TABLE.values()], 0))
-    del ran[elements.TABLE["id"]], ran[elements.TABLE["elementid"]]  # test_ids.py has these
+    for name in ("id", "elementid", "apoc.rel.id"):  # test_ids.py has these
+        del ran[elements.TABLE[name]]
     applied = vectorized.applied
 
     async def counted(run, kernels, operands):

@@ -61,12 +61,18 @@ async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("pattern", ["(a)-[:T]->(x)", "(a)-[x:T]->()"])
-async def test_the_cache_computes_integer_ids_in_arrays(cluster, monkeypatch, pattern):
+@pytest.mark.parametrize(
+    ("pattern", "function"),
+    [
+        *(("(a)-[:T]->(x)", function) for function in ("id", "apoc.node.id")),
+        *(("(a)-[x:T]->()", function) for function in ("id", "apoc.rel.id")),
+    ],
+)
+async def test_the_cache_computes_integer_ids_in_arrays(cluster, monkeypatch, pattern, function):
     monkeypatch.setattr(cache_access, "CACHED_COST_MIN", 0)
     monkeypatch.setattr(elements, "integer_id", None)
     found = await rows(
-        cluster, f"MATCH (a:A) OPTIONAL MATCH {pattern} WHERE a.i > 1 RETURN x, id(x)"
+        cluster, f"MATCH (a:A) OPTIONAL MATCH {pattern} WHERE a.i > 1 RETURN x, {function}(x)"
     )
     assert len(found) == COUNT
     assert all(number == (element and integer_id_of(element.record)) for element, number in found)
