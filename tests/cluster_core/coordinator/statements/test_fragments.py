@@ -671,7 +671,7 @@ def test_a_statement_that_writes_scatters_its_reads(monkeypatch) -> None:
 
 @pytest.mark.full
 def test_only_a_statement_that_may_read_many_rows_is_scattered(monkeypatch):
-    monkeypatch.setattr(engine_choice, "SCATTERED_COST_MIN", 1_000)
+    monkeypatch.setattr(engine_choice, "SCATTERED_COST_MIN", 5_000)
 
     async def is_scattered(world, text):
         return bool(steps((await run(world, f"PROFILE {text}")).plan, "Fragment"))
