@@ -1,12 +1,12 @@
 """Tests of the parts of ``kotoba import --from`` that need no server."""
 
+import struct
 import subprocess
 import sys
 from uuid import UUID
 
 import pytest
 from neo4j.exceptions import TransientError
-from neo4j.vector import Vector
 
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -89,7 +89,8 @@ def test_the_datetimes_of_bolt_4_and_vectors_are_converted():
     with_zone = DECODERS[b"f"](3_600, 1, "Europe/Berlin")
     text = "1970-01-01T01:00:00.000000001+01:00[Europe/Berlin]"
     assert json_of([with_zone]) == [{"/": {"datetime": text}}]
-    assert json_of(Vector([0.5, 2.0], "f32")) == [0.5, 2.0]
+    vector = DECODERS[b"V"](b"\xc6", struct.pack(">2f", 0.5, 2.0))
+    assert json_of(vector) == {"/": {"vector": {"type": "FLOAT32", "values": [0.5, 2.0]}}}
 
 
 def test_non_finite_floats_are_copied():
@@ -173,12 +174,13 @@ def test_what_has_no_counterpart_is_listed():
     assert schema.remarks[1:] == ["users: ada, neo4j", "roles: clerk", "triggers: stamp"]
 
 
-def test_uuids_become_strings_also_in_lists_and_type_constraints():
+def test_uuids_are_kept_also_in_lists_and_type_constraints():
     text = "00000000-0000-0000-0000-00000000002a"
-    assert (json_of(UUID(text)), json_of([UUID(text)])) == (text, [text])
+    kept = {"/": {"uuid": text}}
+    assert (json_of(UUID(text)), json_of([UUID(text)])) == (kept, [kept])
     typed = row("typed", "NODE_PROPERTY_TYPE", propertyType="UUID")
     schema = read_schema(Listings({"SHOW CONSTRAINTS": [typed]}))
-    assert statements(schema)["typed"].endswith("IS :: STRING")
+    assert statements(schema)["typed"].endswith("IS :: UUID")
 
 
 @pytest.mark.parametrize("owner", [{"owningConstraint": "key"}, {"uniqueness": "UNIQUE"}])

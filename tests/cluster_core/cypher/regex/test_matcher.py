@@ -157,9 +157,11 @@ async def test_a_slow_match_does_not_change_the_random_values(source, expression
         return (await node.execute_cypher(source.format(expression), {"s": text})).rows
 
     generator = Random()
-    monkeypatch.setattr(
-        retry, "FunctionContext", lambda now_ms, _, *rest: FunctionContext(now_ms, generator, *rest)
-    )
+
+    def seeded(now_ms, _, *rest, **named):
+        return FunctionContext(now_ms, generator, *rest, **named)
+
+    monkeypatch.setattr(retry, "FunctionContext", seeded)
     async with single_node(CONFIG) as node:
         assert await rows_for("a" * 5_000) == await rows_for("a")
 

@@ -113,7 +113,7 @@ async def test_a_statement_that_writes_sees_its_own_relationships(node):
         ("MATCH (a) ((a)-->(b))+", "already defined"),
         ("MATCH ((a)-->(b))+ (b)", "cannot be"),
         ("MATCH ((a)-->(b))+ ((b)-->(c))+", "already defined"),
-        ("MATCH (()-[r]->()-[r]->())+", "used twice"),
+        ("CYPHER 5 MATCH (()-[r]->()-[r]->())+", "used twice"),
         ("MATCH (()-[r]->())+ ()-[r*]->()", "used twice"),
         ("MATCH SHORTEST 0 ()-->+()", "positive integer"),
         ("MATCH SHORTEST 1.5 ()-->+()", "positive integer"),

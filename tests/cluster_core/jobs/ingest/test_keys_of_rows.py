@@ -31,6 +31,7 @@ from cluster_core.graph.model.blocks import (
 )
 from cluster_core.graph.model.records import VERTEX, edge_form, record_kind, vertex_form
 from cluster_core.graph.model.temporal import from_text
+from cluster_core.graph.model.value_gate import OPEN_GATE
 from cluster_core.graph.model.values import are_all_scalar, are_simple
 from cluster_core.jobs.archive.column_pages import ColumnPage, decode_columns, is_column_page
 from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of, sum_of_digests
@@ -115,7 +116,9 @@ def test_the_fast_path_produces_the_same_keys_as_the_general_path() -> None:
 async def loaded_pairs(page: bytes, limits: LimitConfig = LIMITS) -> list[Pair]:
     """The pairs that a server sends to the partitions for a page of a bulk load."""
     ingest = Mock(partitions=SEVEN, put=AsyncMock())
-    loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(limits=limits), MemoryBudget())
+    loader = SegmentLoader(
+        ingest, Mock(), Mock(), ClusterConfig(limits=limits), MemoryBudget(), OPEN_GATE
+    )
     await loader.load_firsts(page, 1, 255)
     return sorted_pairs([PairBatch.decode(piece.run) for piece in ingest.put.call_args.args[0]])
 
@@ -125,7 +128,7 @@ def test_segments_are_sent_together_but_a_damaged_one_fails_alone() -> None:
     rows = [created(block, 5) for block in (USUAL[0][:-1], *USUAL)]
 
     async def restore(_: World) -> None:
-        loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(), MemoryBudget())
+        loader = SegmentLoader(ingest, Mock(), Mock(), ClusterConfig(), MemoryBudget(), OPEN_GATE)
         loads = (loader.load(Segment([row]), 1, 5, keeps_keys=True) for row in rows)
         outcomes = await asyncio.gather(*loads, return_exceptions=True)
         assert list(map(type, outcomes)) == [BackupDamaged, *[Tally] * len(USUAL)]
