@@ -110,8 +110,9 @@ _ALGORITHMS: Final = lines(f"""
     «betweenness¦closeness¦degree¦eigenvector¦kcore¦labelPropagation¦leiden¦louvain¦pageRank¦scc
     …¦localClusteringCoefficient¦triangleCount¦wcc».write('g', {{writeProperty: 'score'}})
     fastRP.write('g', {{writeProperty: 'score', embeddingDimension: 4}})
-    nodeSimilarity.write('g', {{{_LINKED}, writeProperty: 'score'}})
-    knn.write('g', {{{_LINKED}, writeProperty: 'score', nodeProperties: 'n'}})
+    nodeSimilarity.«write¦filtered.write»('g', {{{_LINKED}, writeProperty: 'score'}})
+    knn.«write¦filtered.write»('g', {{{_LINKED}, writeProperty: 'score', nodeProperties: 'n'}})
+    scaleProperties.write('g', {{writeProperty: 'score', nodeProperties: 'n', scaler: 'MinMax'}})
     «allShortestPaths.dijkstra.write('g', {{¦shortestPath.dijkstra.write('g', {{targetNode: b, »
     …sourceNode: a, {_LINKED}}})
     graph.«nodeLabel.write('g', 'Found', {{nodeFilter: '*'}})
