@@ -125,7 +125,7 @@ def test_a_resumed_import_keeps_its_types(new, monkeypatch, mode, first, kind):
     """``--no-infer-types`` leaves the state that 0.9.0 left."""
     write(ages="id,age\n1,\n2,\n3,101\n", rest="id,age\n4,5\n")
     options = f"{PLAIN} --nodes Person=rest.csv --chunk 1 --connections 1 {mode}"
-    assert interrupted(new, f"{options} {first}", monkeypatch, after=1) == 1
+    assert interrupted(new.load, f"{options} {first}", monkeypatch, after=1) == 1
     if not first:
         assert new.load(f"{options} --no-infer-types") == 2
     assert new.load(options) == 0
@@ -139,7 +139,7 @@ def test_inferred_types_that_the_state_lacks_are_not_guessed_again(new, monkeypa
     options = f"{PLAIN} --infer-types --chunk 1 --connections 1 {mode}"
     with monkeypatch.context() as patch:
         patch.setattr(settled_types, "_types_of", lambda _: None)
-        assert interrupted(new, options, patch, after=1) == 1
+        assert interrupted(new.load, options, patch, after=1) == 1
     assert new.load(options) == 2
     assert "Finish it with the kotoba command of that release" in new.said
 
