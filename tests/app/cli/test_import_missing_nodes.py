@@ -73,7 +73,7 @@ def test_a_null_marker_is_not_a_node(s, option):
 def test_missing_nodes_are_created_once_despite_interruptions(new, monkeypatch, mode):
     write(links=LINKS)
     options = f"{mode} --edges L=links.csv --create-missing-nodes --missing-label Page --chunk 2"
-    codes = [interrupted(new, f"{options} --connections 1", monkeypatch, 1) for _ in range(4)]
+    codes = [interrupted(new.load, f"{options} --connections 1", monkeypatch, 1) for _ in range(4)]
     assert codes == [1] * 4
     for _ in range(2):
         assert (new.load(options), new.edges()) == (0, EDGES)
