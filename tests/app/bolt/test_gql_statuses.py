@@ -14,7 +14,7 @@ SETUP = [
     "CREATE CONSTRAINT one FOR (k:Key) REQUIRE k.n IS UNIQUE",
     "CREATE CONSTRAINT link FOR ()-[r:R]-() REQUIRE r.n IS UNIQUE",
     "CREATE INDEX two FOR (k:Key) ON (k.m)",
-    "CREATE (:Key {n: 1})-[:R {n: 1}]->(), (:Twin {n: 1}), (:Twin {n: 1})",
+    "CREATE (:Key {n: 1})-[:R {n: 1}]->(), (:Repeated {n: 1}), (:Repeated {n: 1})",
 ]
 STATUSES = {
     "RETRUN 1": "42001",
@@ -53,11 +53,11 @@ STATUSES = {
     "CREATE ()-[:R {n: 1}]->()": "22N79",
     "UNWIND [5, 5] AS n CREATE ()-[:R {n: n}]->()": "22N79",
     "MATCH (k:Key) DELETE k": "G1001",
-    "MATCH (k:Twin) DELETE k RETURN k.n": "25N13",
+    "MATCH (k:Repeated) DELETE k RETURN k.n": "25N13",
     "CREATE CONSTRAINT one FOR (k:Key) REQUIRE k.n IS UNIQUE": "22N65",
     "CREATE CONSTRAINT other FOR (k:Key) REQUIRE k.n IS UNIQUE": "22N65",
     "CREATE CONSTRAINT one FOR (k:Key) REQUIRE k.z IS UNIQUE": "22N67",
-    "CREATE CONSTRAINT twins FOR (k:Twin) REQUIRE k.n IS UNIQUE": "50N11 22N79",
+    "CREATE CONSTRAINT repeated FOR (k:Repeated) REQUIRE k.n IS UNIQUE": "50N11 22N79",
     "CREATE INDEX two FOR (k:Key) ON (k.m)": "22N70",
     "CREATE INDEX other FOR (k:Key) ON (k.m)": "22N70",
     "CREATE INDEX two FOR (k:Key) ON (k.z)": "22N71",
@@ -99,7 +99,7 @@ async def test_a_refused_mixture_of_statements_has_its_status(session):
 async def test_duplicates_are_also_the_cause_in_a_transaction(session):
     transaction = await session.begin_transaction()
     with pytest.raises(Neo4jError) as raised:
-        await transaction.run("CREATE CONSTRAINT FOR (k:Twin) REQUIRE k.n IS UNIQUE")
+        await transaction.run("CREATE CONSTRAINT FOR (k:Repeated) REQUIRE k.n IS UNIQUE")
     await transaction.close()
     assert statuses_of(raised.value) == ["50N11", "22N79", "42000"]
 

@@ -126,8 +126,8 @@ def test_a_stream_yields_what_has_arrived_and_closing_it_disconnects(serve, tran
 def test_a_silent_server_times_out_with_an_error_that_can_be_copied(serve, transport):
     with pytest.raises(ReadTimeout) as raised:
         transport.send(serve([None]).message(wait_s=0.01))
-    twin = pickle.loads(pickle.dumps(Unreachable("http://db", raised.value)))
-    assert (type(twin.why), str(twin.why)) == (ReadTimeout, "timed out")
+    copied = pickle.loads(pickle.dumps(Unreachable("http://db", raised.value)))
+    assert (type(copied.why), str(copied.why)) == (ReadTimeout, "timed out")
 
 
 def test_a_refusal_is_read_although_the_body_was_not_taken(serve, transport):

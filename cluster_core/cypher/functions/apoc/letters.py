@@ -24,7 +24,7 @@ __all__ = [
 ]
 
 BLANKS: Final = "".join(map(chr, range(0x21)))
-"""What Java's ``trim`` removes: the space and the control characters before it."""
+"""The characters that Java's ``trim`` removes: the space, and the control characters below it."""
 
 _DIGITS: Final = frozenset("0123456789")
 _WORD: Final = re.compile(r"[^\W_]+")
